@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Mapping
 class Message(str):
     """English text that remembers its message id and values. Create one with :func:`_`."""
 
+    __slots__ = ("id", "values")
     id: str
     values: Mapping[str, object]
 
@@ -34,6 +35,7 @@ class Message(str):
 class _Composite(str):
     """Text that is assembled from `parts` after each of them has been translated."""
 
+    __slots__ = ("assemble", "parts")
     assemble: Callable[..., str]
     parts: tuple[str, ...]
 

@@ -18,7 +18,7 @@ from mesh.shell.system.output import Output
 SCREEN_PORT: Final = 7480
 BY_HAND: Final = "by hand"
 DEVICE_HELP: Final = "NFC reader: 'usb' (auto-detect), 'tty:USB0:pn532' (serial PN532) or 'none' (no wristbands)."
-TEXTS_HELP: Final = "Translation file for pages, receipts and reports; see 'tapmesh reader texts'."
+TEXTS_HELP: Final = "Translation file (.po or .toml) for pages, receipts and reports; see 'tapmesh reader texts'."
 
 
 class CardTerminalType(EndpointType):
@@ -90,19 +90,24 @@ def run(
 
 
 @reader.command("texts")
-def print_texts() -> None:
+@click.option("--po", "as_po", is_flag=True, help="Print a gettext PO file instead of TOML.")
+@click.option("--from", "source", metavar="FILE", help="Fill in the translations of this file. Implies --po.")
+def print_texts(as_po: bool, source: str | None) -> None:
     """Print a translation template with all texts for staff and guests.
 
     \b
     Examples:
-      tapmesh reader texts > german.toml
-      tapmesh reader run --texts german.toml ...
+      tapmesh reader texts --po > de.po
+      tapmesh reader texts --from german.toml > de.po
+      tapmesh reader run --texts de.po ...
 
     Untranslated texts are shown in English.
     """
-    from reader.display.translation import catalogue  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, export_po, load_translator, toml_template  # noqa: PLC0415
 
-    click.echo(catalogue(), nl=False)
+    with exit_on_error():
+        translator = ENGLISH if source is None else load_translator(source, Path())
+        click.echo(export_po(translator) if as_po or source else toml_template(), nl=False)
 
 
 @reader.command()

@@ -24,7 +24,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.online_check import CheckRequest
 from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
 from mesh.entries.sale import SaleBody, decode_sale
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, key_id
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.vouchers import Redemption, VouchersView
@@ -356,7 +356,7 @@ class _Known:
         return self._bar.view.standing(card, record_hash, parent, tap_id)
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
-        return mini_statement(presented, self._bar.view, self.name_of, lambda record: record.reader.hex())
+        return mini_statement(presented, self._bar.view, self.name_of, lambda data: decode_record(data).reader.hex())
 
     def voucher_uses(self, number: bytes) -> list[Redemption]:
         return self._bar.world.vouchers(self._bar.view).uses(number)

@@ -21,10 +21,12 @@ from mesh.web.pages import STYLESHEET
 from reader.display.panel_parts import Choice, Light, Panel, ScreenState
 from reader.display.translation import ENGLISH, Translator
 from reader.screen.page_protocol import (
+    CATALOGUE_PATH,
     FILES,
     ReceiptSummary,
     RegisterInfo,
     encode_about,
+    encode_catalogue,
     encode_prices,
     encode_receipts,
     encode_state,
@@ -54,12 +56,13 @@ class _Files(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
         package, name = ("mesh.web", STYLESHEET[path]) if path in STYLESHEET else ("reader.screen", FILES.get(path, ""))
-        if not name:
+        if path == CATALOGUE_PATH:
+            name, body = path, encode_catalogue(self.texts)
+        elif name:
+            body = files(package).joinpath(name).read_bytes()
+        else:
             self.send_error(404)
             return
-        body = files(package).joinpath(name).read_bytes()
-        if name == "texts.js":
-            body = self.texts.script(body.decode("utf-8")).encode("utf-8")
         self.send_response(200)
         self.send_header("content-type", f"{_TYPES[name.rpartition('.')[2]]}; charset=utf-8")
         self.send_header("content-length", str(len(body)))
@@ -108,9 +111,7 @@ def still_page(
     catalogue = Catalogue(tuple(products), digest=b"\1" * 32) if products else None
     name = "" if catalogue is None else catalogue.digest.hex()[:16]
     may = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE)
-    about = about or RegisterInfo(
-        "Forest bar", 22 * 60 + 47, False, 41250, "", False, may, (Choice.CASH, Choice.CARD), list=name
-    )
+    about = about or RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, may, ("cash", "card"), list=name)
     answers = {
         "/about": encode_about(about),
         "/prices": encode_prices(catalogue, often),

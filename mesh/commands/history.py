@@ -80,7 +80,7 @@ def history_lines(history: LostDeviceHistory) -> list[str]:
 
 
 def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
-    lane = "(unknown lane)" if log.lane is None else log.lane.name.lower()
+    lane = "of a lane nobody knows" if log.lane is None else log.lane.name.lower()
     text = f"log {log.log_id.hex()} {lane}: {log.entries} of {log.known_entries} known entries"
     if log.first_time_ms is not None and log.last_time_ms is not None:
         first, last = (format_time(ms, "%Y-%m-%d %H:%M UTC") for ms in (log.first_time_ms, log.last_time_ms))
@@ -106,7 +106,7 @@ def _gap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], history: Lost
 
 def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
     if witnessed.gap.spent_minor is None or witnessed.gap.credited_minor is None:
-        return "UNKNOWN AMOUNT, its records do not form one chain"
+        return "UNKNOWN AMOUNT, its records do not lie on one line"
     parts = [("spent", witnessed.gap.spent_minor), ("credited", witnessed.gap.credited_minor)]
     return ", ".join(f"{what} {money(minor)}" for what, minor in parts if minor) or money(0)
 

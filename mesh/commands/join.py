@@ -13,6 +13,7 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
+from mesh.commands.join_sheet import render_code_sheet
 from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import read_config, sync_registry, warn_if_restored
@@ -25,7 +26,6 @@ from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.join.client import JoinResult, join_venue
-from mesh.shell.join.code_sheet import render_code_sheet
 from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions, run_join_server
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import MANAGER_DIRECTORY

@@ -1,7 +1,7 @@
-"""How a till helps a guest whose wristband is not accepted: what is left, what was paid, and what staff can do. Pure.
+"""Texts with which a till helps a guest whose wristband is unusable: the account and the reissue options.
 
-A wristband that was copied is held, and its account is still there. Only its owner can say which side of the double
-spend is his; each side has a number, and `reissue 3f9a-77c2 not 2` moves his money to a new wristband.
+A cloned wristband is blocked, but its account remains. Only the owner can say which side of the double spend is
+theirs, so the sides are numbered: `reissue 3f9a-77c2 not 2` disputes side 2 and moves the account to a new wristband.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
+from mesh.messages import _, join, sentences
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.statement import MissingWrite
@@ -19,49 +20,54 @@ from reader.orders.operations import OPERATIONS
 from reader.wristbands.statement import AccountLine, MiniStatement
 
 LINES_MAX: Final = 4
-"""Purchases named of each side; the sum is of all."""
+"""Purchases listed per side. The total covers all of them."""
 
 
 def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
-    """What follows the refusal, line by line; empty where nothing is known."""
+    """Return the console lines that follow the decline, or an empty string without a statement."""
     if not account.lines:
         return ""
-    said = [sentence(card, account, currency)]
+    rows = [sentence(card, account, currency)]
     if account.sides:
-        said += [f"  {at}  {describe_side(side, currency)}" for at, side in enumerate(account.sides, 1)]
-        said.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
+        rows += [f"  {number}  {describe_side(side, currency)}" for number, side in enumerate(account.sides, 1)]
+        rows.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
     else:
-        said += [f"  {describe_side([line], currency)}" for line in account.lines]
-        said += [f"Type 'reissue' for {label}." for label, _ in offers(card, account, currency)]
-    return "".join(f"\n       {line}" for line in said)
+        rows += [f"  {describe_side([line], currency)}" for line in account.lines]
+        rows += [f"Type 'reissue' for {label}." for label, _command in offers(card, account, currency)]
+    return "".join(f"\n       {line}" for line in rows)
 
 
 def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
-    """The same in one go, for a screen with buttons."""
+    """Summarise the account for a panel."""
     if not account.lines:
         return ""
-    left = currency.format(max(0, account.account_minor))
-    said = f"Wristband {wristband_number(card)} has {left} in its account."
-    if account.sides:
-        said += " It was copied, and both were used. Ask the guest what he did not pay."
-    return said
+    number, balance = wristband_number(card), currency.format(max(0, account.account_minor))
+    cloned = _("It was copied, and both were used. Ask the guest what he did not pay.") if account.sides else ""
+    return sentences(
+        _("Wristband {number} has {balance} in its account.").format(number=number, balance=balance), cloned
+    )
 
 
 def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tuple[str, str], ...]:
-    """What staff can do now: a few words for each, and the command."""
-    said = [f"Not his: {currency.format(_total_spent(side))} at {_device_names(side)}" for side in account.sides]
-    said.append(f"{'All his: ' if said else ''}{currency.format(account.account_minor)} onto a new wristband")
-    return tuple(zip(said, _commands(card, account), strict=False))
+    """Return the reissue options as pairs of label and command."""
+    dispute = _("Not his: {amount} at {devices}")
+    labels = [
+        dispute.format(amount=currency.format(_total_spent(side)), devices=_device_names(side))
+        for side in account.sides
+    ]
+    move = _("All his: {amount} onto a new wristband") if labels else _("{amount} onto a new wristband")
+    labels.append(move.format(amount=currency.format(account.account_minor)))
+    return tuple(zip(labels, _commands(card, account), strict=False))
 
 
 def _commands(card: bytes, account: MiniStatement) -> list[str]:
     reissue = f"reissue {wristband_number(card)}"
-    named = [f"{reissue} not {number}" for number, _ in enumerate(account.sides, 1)]
-    return [*named, reissue] if account.account_minor > 0 else named
+    disputes = [f"{reissue} not {number}" for number in range(1, len(account.sides) + 1)]
+    return [*disputes, reissue] if account.account_minor > 0 else disputes
 
 
 def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:
-    """The same for programs."""
+    """Return the account and the reissue commands as JSON fields."""
     if not account.lines:
         return {}
     return {
@@ -73,38 +79,56 @@ def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:
 
 
 def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: Currency) -> str:
-    """What staff may type instead where nobody has said yet which side is the guest's; empty without a double spend."""
+    """Explain how to dispute a side, or return an empty string if there is no double spend."""
     if not sides:
         return ""
-    named = "; ".join(f"{at}: {describe_side(side, currency)}" for at, side in enumerate(sides, 1))
-    return f"It was copied. If the guest did not pay one of these, type 'reissue {number} not' and its number: {named}"
+    purchases = join(
+        "; ", (join(": ", (str(index), describe_side(side, currency))) for index, side in enumerate(sides, 1))
+    )
+    return _(
+        "It was copied. If the guest did not pay one of these, type 'reissue {number} not' and its number: {purchases}"
+    ).format(number=number, purchases=purchases)
 
 
 def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:
-    """What was paid on one side of a double spend."""
-    named = [f"{_amount(line, currency)} at {line.device_name}" for line in side[:LINES_MAX]]
+    purchases = [
+        _("{amount} at {device}").format(amount=_amount(line, currency), device=line.device_name)
+        for line in side[:LINES_MAX]
+    ]
     if len(side) > LINES_MAX:
-        named.append(f"{len(side) - LINES_MAX} more, {currency.format(_total_spent(side))} in all")
-    return ", ".join(named)
+        purchases.append(
+            _("{count} more, {amount} in all").format(
+                count=len(side) - LINES_MAX, amount=currency.format(_total_spent(side))
+            )
+        )
+    return join(", ", purchases)
 
 
 def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes], str], currency: Currency) -> str:
-    """Whose entries have not come, and what the wristband said about them; empty where none is missing."""
-    said = []
-    for one in missing:
-        spent, credited, writer = one.said.spent_minor, one.said.credited_minor, writer_name(one.record)
+    """Describe writes whose entries have not arrived, or return an empty string if there are none."""
+    entries = []
+    for write in missing:
+        spent, credited, writer = write.said.spent_minor, write.said.credited_minor, writer_name(write.record)
         if spent is None or credited is None:
-            said.append(f"taps of unknown amount, the last at {writer}")
+            entries.append(_("taps of unknown amount, the last at {writer}").format(writer=writer))
         elif credited > spent:
-            said.append(f"{currency.format(credited - spent)} put on at {writer}, not counted")
+            entries.append(
+                _("{amount} put on at {writer}, not counted").format(
+                    amount=currency.format(credited - spent), writer=writer
+                )
+            )
         else:
-            said.append(f"{currency.format(spent - credited)} paid at {writer}, taken off")
-    if not said:
+            entries.append(
+                _("{amount} paid at {writer}, taken off").format(
+                    amount=currency.format(spent - credited), writer=writer
+                )
+            )
+    if not entries:
         return ""
-    return (
-        f"Entries that have not come here: {'; '.join(said)}. When they come, the same command moves the rest. If that "
-        f"device is lost, a manager decides"
-    )
+    return _(
+        "Entries that have not come here: {entries}. When they come, the same command moves the rest. If that device "
+        "is lost, a manager decides"
+    ).format(entries=join("; ", entries))
 
 
 def _total_spent(side: Sequence[AccountLine]) -> int:
@@ -120,4 +144,4 @@ def _amount(line: AccountLine, currency: Currency) -> str:
     if line.operation in {Operation.SALE, None}:
         return amount
     assert line.operation is not None
-    return f"{OPERATIONS[line.operation].name} of {amount}"
+    return OPERATIONS[line.operation].amount_text.format(amount=amount)

@@ -1,6 +1,6 @@
-"""What a screen says, as a line for people and as data for programs. Pure.
+"""Screens as console lines and JSON events.
 
-Every sentence about money says what happened, what it means for the money, and what to do.
+A message about money says what happened, what that means for the money, and what to do next.
 """
 
 from __future__ import annotations
@@ -10,15 +10,17 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
+from mesh.messages import _, sentences, with_console_text, with_full_stop
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.view import TapRef
 from reader.display import assistance, balance_text, payment_text
+from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import OPERATIONS
 from reader.tap.events import (
-    NO_PREVIOUS_ORDER,
     Amber,
+    AnyNotice,
     Balance,
     CommandRejected,
     Green,
@@ -29,71 +31,36 @@ from reader.tap.events import (
     TapNotice,
 )
 
-NOTICES: Final[Mapping[TapNotice, str]] = {
-    TapNotice.ARMED: "{order}: hold a wristband to the reader, or cancel.",
-    TapNotice.STILL_ARMED: "{order} still waits: hold a wristband to the reader, or cancel.",
-    TapNotice.TAKE_AWAY: "{order}: take this wristband away first, then hold the one that the order is for.",
-    TapNotice.WAITED_TOO_LONG: "{order} waited too long, and is cancelled. Nothing was charged: ring it up again if the "
-    "guest is still there.",
-    TapNotice.CANCELLED: "{order} cancelled. Nothing was charged.",
-    TapNotice.NOT_WITHOUT_WRISTBAND: "{order} may be on the wristband already, and is cancelled only if it is not. Hold "
-    "it here once more, and hand no money back before. Others can be served meanwhile.",
-    TapNotice.NOTHING_TO_CANCEL: "There is no order to cancel.",
-    TapNotice.NOTHING_TO_ANSWER: "No question is open.",
-    TapNotice.HOLD_AGAIN: "{order} is not finished: hold the SAME wristband again, or cancel. It is charged once at most.",
-    TapNotice.UNFINISHED_AT_START: "{order} was interrupted: hold the same wristband again, or cancel. It is charged once "
-    "at most.",
-    TapNotice.ANOTHER_WRISTBAND: "That is another wristband. {order} is not finished: hold the first one again, or "
-    "cancel. Nothing was charged to this one.",
-    TapNotice.CANNOT_FOLLOW: "This wristband has been used since, and does not say whether {order} was charged: cancel "
-    "and send the guest to the till. The amount stays listed as unknown until then.",
-    TapNotice.EARLIER_ORDER_NOT_CHARGED: "An earlier, unfinished {order} was not charged to this wristband; it is closed.",
-    TapNotice.PAID_BEFORE_RESTART: "{order} was PAID before the restart: serve it, then type 'served'. It is not charged "
-    "again.",
-    TapNotice.PAID_SEEN: "{order}: done.",
-    TapNotice.ASK_SERVED: "{order} was charged and the wristband used since. Were the goods handed out? Type 'served' or "
-    "'not-served'.",
-    TapNotice.CHECK_NEEDED: "{order}: this wristband needs a check, and the venue's office is asked. Hold the SAME "
-    "wristband again in a moment. Nothing was charged.",
-    TapNotice.CHECK_ANSWERED: "{order}: the venue's office has answered. Hold the SAME wristband again.",
-    TapNotice.CHECK_UNANSWERED: "{order}: no answer from the venue's office. Cancel, or take another payment; the "
-    "guest may try a bar that has a network. Nothing was charged.",
-    TapNotice.CREDITED: "{order} is given back: the venue's ledger credits it, the till corrects the wristband.",
-    TapNotice.NOTHING_TO_VOID: "There is no sale of this reader to take back. Nothing was changed. What another reader "
-    "sold, a till refunds.",
-    TapNotice.VOID_ARMED: "{order}: hold the wristband that paid it to the reader again, or cancel.",
-    TapNotice.NOT_THE_ONE_THAT_PAID: "That is another wristband, and it was not changed. {order} is for the one that was "
-    "held before: hold that one, or cancel.",
-    TapNotice.NOT_THE_OLD_ONE: "That is the old wristband, and it was not changed. {order}: hold a NEW wristband to the "
-    "reader, or cancel.",
-    **payment_text.NOTICES,
+_GREEN_INSTRUCTIONS: Final = {
+    Operation.PAYOUT: ": hand this much out in cash",
+    Operation.VOID: ": taken back, hand nothing out",
 }
-_CANCELLED_UNFINISHED: Final = (
-    "{order} cancelled, and not counted. The wristband may show it all the same: then a till types 'correct'."
-)
+_WITHOUT_ANTENNA: Final[Mapping[AnyNotice, str]] = {
+    TapNotice.ARMED: "{order}: take the payment, and type 'cash' or 'card', or cancel.",
+    TapNotice.STILL_ARMED: "{order} still waits: take the payment, and type 'cash' or 'card', or cancel.",
+}
 
 
-def format_line(screen: Screen, currency: Currency) -> str:
-    """One line for staff."""
+def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True) -> str:
     match screen:
         case Green(intent=intent, balance_minor=balance, already_paid=True):
             return f"GREEN  PAID before, serve: {order_text(intent, currency)}; balance {currency.format(balance)}"
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
-            done = order_text(intent, currency) + balance_text.IN_CASH.get(intent.operation, "")
+            done = order_text(intent, currency) + _GREEN_INSTRUCTIONS.get(intent.operation, "")
             return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
         case OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, refusal=refusal, account=account):
             return f"RED    {refusal.staff}{assistance.text(card, account, currency)}"
         case Amber() | CommandRejected():
-            return f"AMBER  {notice_text(screen, currency)}"
+            return f"AMBER  {notice_text(screen, currency, has_antenna=has_antenna)}"
         case Balance(card=card, balance_minor=balance, account=account):
-            more = balance_text.text(card, account, currency)
-            return f"       balance {currency.format(balance)}{more}"
+            statement = balance_text.text(card, account, currency)
+            return f"       balance {currency.format(balance)}{statement}"
 
 
 def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
-    """The same for programs: what happened, and its fields; ids and hashes in hexadecimal, amounts in minor units."""
+    """Return the JSON event name and fields. Ids are hexadecimal, and amounts are in minor units."""
     match screen:
         case Green(intent=intent, balance_minor=balance, ms=milliseconds, already_paid=already):
             return "green", {
@@ -106,23 +73,23 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
         case OrderSettled():
             return "paid", payment_text.settled_fields(screen)
         case Red(card=card, basket=order, refusal=refusal, account=account):
-            about = order_fields(order) if order else {}
-            named = {"wristband": wristband_number(card)} if card else {}
-            # Without an order nothing ends: a wristband that was only looked at is not a declined tap.
+            order_data = order_fields(order) if order else {}
+            number = {"wristband": wristband_number(card)} if card else {}
+            # A failed balance enquiry is not a declined tap, so it has its own event name.
             return "red" if order else "objection", {
                 "reason": refusal.reason.value,
                 "staff": refusal.staff,
                 "attendee": refusal.attendee,
                 "card": card.hex(),
-                **named,
-                **about,
+                **number,
+                **order_data,
                 **assistance.fields(card, account),
                 "taps": [tap_fields(tap) for tap in refusal.taps],
             }
-        case Amber(notice=notice, previous=before):
-            return "amber", {"notice": notice.value, **order_fields(screen), **_before_fields(before)}
-        case CommandRejected(reason=why, previous=before):
-            return "refused", {"reason": why, **_before_fields(before)}
+        case Amber(notice=notice, previous=previous):
+            return "amber", {"notice": notice.value, **order_fields(screen), **_previous_order_fields(previous)}
+        case CommandRejected(reason=reason, previous=previous):
+            return "refused", {"reason": reason, **_previous_order_fields(previous)}
         case Balance(card=card, seq=seq, balance_minor=balance, account=account):
             return "balance", {
                 "card": card.hex(),
@@ -133,7 +100,6 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
 
 
 def tap_fields(tap: TapRef) -> dict[str, Json]:
-    """Where one signed tap is, and what it did."""
     return {
         "log_id": tap.log_id.hex(),
         "seq": tap.seq,
@@ -143,62 +109,70 @@ def tap_fields(tap: TapRef) -> dict[str, Json]:
     }
 
 
-def notice_text(notice: Amber | CommandRejected, currency: Currency) -> str:
-    """What staff is told, and what became of the order before."""
-    if isinstance(notice, CommandRejected):
-        return notice.reason.rstrip(".") + "." + previous_order_text(notice.previous, currency)
-    if notice.notice in payment_text.NOTICES:
-        return payment_text.notice_text(notice, currency)
-    said, before = NOTICES[notice.notice], notice.previous
-    if before.unfinished is not None and before.unfinished.tap_id == notice.tap_id:
-        said, before = _CANCELLED_UNFINISHED, NO_PREVIOUS_ORDER
-    said = balance_text.NOT_OF_A_SALE.get((notice.notice, notice.operation), said)
-    more = previous_order_text(before, currency, is_replaced=notice.notice is TapNotice.ARMED)
-    hand_back = payment_text.hand_back(notice.order, currency) if notice.notice is TapNotice.CANCELLED else ""
-    return f"{said.format(order=order_text(notice, currency))}{hand_back}{more} {notice.note}".rstrip()
+def notice_text(screen: Amber | CommandRejected, currency: Currency, *, has_antenna: bool = True) -> str:
+    """Return a notice's staff text, followed by what became of the previous order."""
+    if isinstance(screen, CommandRejected):
+        return sentences(with_full_stop(screen.reason), previous_order_text(screen.previous, currency))
+    if screen.notice not in TAP_NOTICES:
+        return payment_text.notice_text(screen, currency)
+    notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
+    text: str = TAP_NOTICES[notice].staff.format(order=order)
+    if previous.unfinished is not None and previous.unfinished.tap_id == screen.tap_id:
+        text, previous = _cancelled_torn_tap_text(order), PreviousOrder()
+    elif not has_antenna and notice in _WITHOUT_ANTENNA:
+        text = _WITHOUT_ANTENNA[notice].format(order=order)
+    return sentences(
+        operation_variant(notice, screen.operation, order) or text,
+        payment_text.hand_back_text(screen.order, currency) if notice is TapNotice.CANCELLED else "",
+        previous_order_text(previous, currency, is_replaced=notice is TapNotice.ARMED),
+        screen.note,
+    )
 
 
-def previous_order_text(before: PreviousOrder, currency: Currency, *, is_replaced: bool = False) -> str:
-    """What is added to the answer to what staff typed; empty where no order was there before."""
-    said = ""
-    if before.ended is not None:
-        order = order_text(before.ended, currency)
-        undone = "charged" if before.ended.operation is Operation.SALE else "done"
-        said += (
-            f" It replaces the {order}, which was not {undone}."
-            if is_replaced
-            else f" The {order} waits no more, and was not {undone}."
-        )
-    if before.unfinished is not None:
-        said += f" The {order_text(before.unfinished, currency)} is not finished: hold its wristband here once more."
-    return said
+def _cancelled_torn_tap_text(order: str) -> str:
+    corrects = with_console_text(_("touches {button}").format(button=_("Correct what it shows")), "types 'correct'")
+    text = _("{order} cancelled, and not counted. The wristband may show it all the same: then a till {corrects}.")
+    return text.format(order=order, corrects=corrects)
+
+
+def previous_order_text(previous: PreviousOrder, currency: Currency, *, is_replaced: bool = False) -> str:
+    """Say what became of the order that a command displaced. Empty if there was none."""
+    if previous.ended is not None and previous.ended.operation is Operation.SALE:
+        replaced = _("It replaces the {order}, which was not charged.")
+        ended = _("The {order} waits no more, and was not charged.")
+    else:
+        replaced = _("It replaces the {order}, which was not done.")
+        ended = _("The {order} waits no more, and was not done.")
+    unfinished = _("The {order} is not finished: hold its wristband here once more.")
+    texts = ((replaced if is_replaced else ended, previous.ended), (unfinished, previous.unfinished))
+    return sentences(*(text.format(order=order_text(order, currency)) for text, order in texts if order is not None))
 
 
 def order_text(order: Intent | Basket | Amber, currency: Currency) -> str:
-    """An order as people name it."""
+    """Name an order within a sentence, as in "top-up of EUR 20.00"."""
     if order.operation is None:
-        return "the order"
+        return _("the order")
     if order.operation is Operation.PAYOUT and not order.amount_minor:
-        return "payout of what is left"
+        return _("payout of what is left")
     if order.operation is Operation.ISSUE and not order.amount_minor:
-        return "issue of a new wristband"
-    if (ordered := products_of(order)) and order.operation is Operation.SALE:
-        return f"{ordered} for {currency.format(order.amount_minor)}"
-    return f"{OPERATIONS[order.operation].name} of {currency.format(order.amount_minor)}"
+        return _("issue of a new wristband")
+    if (items := products_of(order)) and order.operation is Operation.SALE:
+        return _("{items} for {amount}").format(items=items, amount=currency.format(order.amount_minor))
+    return OPERATIONS[order.operation].amount_text.format(amount=currency.format(order.amount_minor))
 
 
-def products_of(order: Intent | Basket | Amber) -> str:
-    """What is to be served, where it was rung up by the price list."""
-    return "" if isinstance(order, Amber) or order.order is None else order.order.summary
+def products_of(tap: Intent | Basket | Amber) -> str:
+    """Return the items to serve, if the order was entered from the price list."""
+    return "" if isinstance(tap, Amber) or tap.order is None else tap.order.summary
 
 
-def _before_fields(before: PreviousOrder) -> dict[str, Json]:
-    orders = {"ended": before.ended, "unfinished": before.unfinished}
+def _previous_order_fields(previous: PreviousOrder) -> dict[str, Json]:
+    orders = {"ended": previous.ended, "unfinished": previous.unfinished}
     return {name: order_fields(order) for name, order in orders.items() if order is not None}
 
 
 def order_fields(order: Intent | Basket | Amber) -> dict[str, Json]:
-    """An order for programs; nothing where a notice is about none."""
+    """Return an order's JSON fields; none for a notice without an order."""
     if order.operation is None:
         return {}
     name = OPERATIONS[order.operation].name

@@ -1,38 +1,39 @@
-"""What a screen of a reader is made of. Pure."""
+"""The data model of a reader's screen, shared by the web page and the terminal view."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Final
 
 from mesh.core.currency import Currency
+from reader.payments.table import HANDLERS
 
 
 class Light(Enum):
-    """The colour of the whole screen, and the shape that says the same."""
+    """The screen's colour. Each colour also has a shape, so that meaning never depends on colour alone."""
 
     GREEN = "green"
     """A tick in a disc: serve."""
     RED = "red"
-    """A cross in an octagon: do not."""
+    """A cross in an octagon: do not serve."""
     AMBER = "amber"
-    """An exclamation mark in a triangle: somebody has to do something."""
+    """An exclamation mark in a triangle: action is needed."""
     PLAIN = "plain"
-    """No shape: nothing was decided."""
+    """No shape: neutral information."""
 
 
 class Sound(Enum):
-    """What is heard once, when a panel appears; told apart by rhythm and direction, not by pitch alone."""
+    """The sound played once when a panel appears. Sounds differ in rhythm as well as pitch."""
 
     PAID = "paid"
     DECLINED = "declined"
     HOLD_AGAIN = "hold_again"
 
 
-class Choice(Enum):
-    """What staff can do now; the values are the commands as they are typed."""
+class Choice(StrEnum):
+    """Commands that a panel can offer, as typed. Payment commands come from :mod:`reader.payments.table`."""
 
     SALE = "sale"
     TOP_UP = "topup"
@@ -45,81 +46,75 @@ class Choice(Enum):
     CANCEL = "cancel"
     SERVED = "served"
     NOT_SERVED = "not-served"
-    CASH = "cash"
-    CARD = "card"
-    WRISTBAND = "wristband"
     CHARGED = "charged"
     NOT_CHARGED = "not-charged"
-    PART = "part"
-    VOUCHER = "voucher"
-    """The one that is shown, or goes back."""
-    VOUCHER_NUMBER = "voucher number"
     RECEIPT = "receipt"
 
 
 RARE_CHOICES: Final = frozenset({Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE})
-"""What a till does now and then: a screen offers it where it does not stand in the way of selling."""
-CASH_ONLY: Final = frozenset(
-    {
-        *(Choice.SALE, Choice.VOID, Choice.CANCEL, Choice.CASH, Choice.CARD, Choice.CHARGED, Choice.NOT_CHARGED),
-        *(Choice.RECEIPT, Choice.VOUCHER, Choice.VOUCHER_NUMBER),
+"""Occasional till commands, which screens keep out of the way of selling."""
+CHOICES_WITHOUT_ANTENNA: Final = frozenset(
+    {Choice.SALE, Choice.VOID, Choice.CANCEL, Choice.CHARGED, Choice.NOT_CHARGED, Choice.RECEIPT}
+    | {
+        choice
+        for handler in HANDLERS.values()
+        if not handler.uses_antenna
+        for choice in (handler.command, handler.prompt)
     }
 )
-"""What can be done without wristbands."""
-_EXAMPLES: Final[Mapping[Choice, str]] = {
+_EXAMPLES: Final[Mapping[str, str]] = {
     Choice.SALE: "sale 6.50",
     Choice.TOP_UP: "topup 20.00",
     Choice.REFUND: "refund 3.00",
     Choice.REISSUE: "reissue 3f9a-77c2",
     Choice.NOT_SERVED: "not served",
-    Choice.PART: "part 8.00",
-    Choice.VOUCHER_NUMBER: "voucher 6500-...",
+    **{handler.prompt: handler.prompt_example for handler in HANDLERS.values() if handler.prompt},
 }
 
 
-def command_examples(choices: Iterable[Choice]) -> tuple[list[str], list[str]]:
-    """How these are typed, with an example of what goes with each: first the usual ones, then the rare ones."""
+def command_examples(choices: Iterable[str]) -> tuple[list[str], list[str]]:
+    """Return an example of how to type each choice, as two lists: common and rare commands."""
     rows: tuple[list[str], list[str]] = ([], [])
-    for one in choices:
-        rows[one in RARE_CHOICES].append(_EXAMPLES.get(one, one.value))
+    for choice in choices:
+        rows[choice in RARE_CHOICES].append(_EXAMPLES.get(choice, str(choice)))
     return rows
 
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """Everything on a screen; amounts as :meth:`Currency.format` writes them."""
+    """The contents of a screen. `attendee` is the text for the guest; `amount` is from :meth:`Currency.format`."""
 
     light: Light
     title: str
     amount: str = ""
     attendee: str = ""
     staff: str = ""
-    choices: tuple[Choice, ...] = ()
+    choices: tuple[str, ...] = ()
     offers: tuple[tuple[str, str], ...] = ()
-    """What else staff can do about this wristband: a few words, and the command as it is typed."""
+    """Extra buttons for this wristband, as pairs of label and command."""
     sheet: str = ""
-    """A report or a receipt: lines of text in columns, beside all else."""
+    """A preformatted, already translated report."""
     qr: str = ""
     """A QR code as SVG."""
     table: tuple[tuple[str, str, str, str], ...] = ()
-    """What a wristband paid last: when (empty where nobody knows), where, how much, and what was left."""
+    """Recent transactions: time (empty if unknown), device, amount and resulting balance."""
     progress: tuple[int, int] | None = None
-    """Of an order that is paid in parts: how much is paid, and of how much, in the minor unit."""
+    """For a split payment, the paid and total amounts in minor units."""
     is_rejection: bool = False
-    """What staff asked for was not done."""
+    """True if the panel reports that a command was not carried out."""
+    asks_for_wristband: bool = False
+    """True if `attendee` makes sense only at a register with an antenna."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScreenState:
-    """One state of the screen."""
-
     number: int
-    """Counts what has happened. Staff's answer to one number is no answer to the next."""
+    """Sequence number. A page's command is valid only for the number that it was displaying."""
     panel: Panel
     sound: Sound | None
-    """To be heard once for each number."""
+    """Played once per sequence number."""
     last: str
-    """What the newest tap came to, while something else is shown."""
+    """The result of the previous tap, once another panel has replaced it."""
     currency: Currency
     seconds: float | None
-    """How much longer this may be shown; None: until something happens."""
+    """Remaining display time, or None for a steady panel."""

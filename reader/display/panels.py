@@ -1,339 +1,219 @@
-"""What a screen looks like: one panel at a time, the same on a page and on a terminal. Pure.
+"""The panel that the page and the terminal view display for a screen or a state of the tap machine.
 
-A panel is a light, a word and an amount that can be read from arm's length; then a sentence for whoever wears the
-wristband, and a smaller one for staff that says what to do next. Colour is never alone: each light has a shape and a
-word. What a tap came to is shown for a few seconds, and then where the terminal stands (:func:`steady_panel`), which is
-worked out from its machine: so what is shown after a restart, or to a browser that was gone, is true.
+A panel has a light, a title and an amount that are legible at arm's length, a sentence for the guest and an
+instruction for staff. An event gets a *transient* panel for a few seconds. The *steady* panel follows; it is derived
+from the machine's state alone, so it is also correct after a restart or a browser's reconnection.
 
-Whether the venue's network is there is not said: it makes no difference to anybody at the bar.
+Panels do not show the network's state, which makes no difference to a sale.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.sale import PaymentMethod
+from mesh.messages import _, capitalise, sentences
 from reader.display import assistance, balance_text, payment_panels
 from reader.display.lines import notice_text, order_text, previous_order_text, products_of
-from reader.display.panel_parts import CASH_ONLY, Choice, Light, Panel, Sound
+from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
+from reader.display.panel_parts import CHOICES_WITHOUT_ANTENNA, Choice, Light, Panel, Sound
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import OPERATIONS
-from reader.tap.events import (
-    Amber,
-    Balance,
-    CommandRejected,
-    Green,
-    OrderSettled,
-    PreviousOrder,
-    Red,
-    Screen,
-    TapNotice,
-)
-from reader.tap.machine import TapState
+from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, payment_choices
+from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
+from reader.tap.state import TapState
 from reader.tap.venue_views import NO_CURRENCY
-
-SOUNDS: Final[Mapping[TapNotice, Sound]] = {
-    TapNotice.HOLD_AGAIN: Sound.HOLD_AGAIN,
-    TapNotice.NOT_WITHOUT_WRISTBAND: Sound.HOLD_AGAIN,
-    TapNotice.ANOTHER_WRISTBAND: Sound.HOLD_AGAIN,
-    TapNotice.CANNOT_FOLLOW: Sound.DECLINED,
-    TapNotice.ASK_SERVED: Sound.HOLD_AGAIN,
-    TapNotice.CHECK_ANSWERED: Sound.HOLD_AGAIN,
-    TapNotice.STILL_TO_PAY: Sound.HOLD_AGAIN,
-    TapNotice.CARD_NOT_CHARGED: Sound.DECLINED,
-    TapNotice.ASK_TERMINAL: Sound.HOLD_AGAIN,
-    TapNotice.CHECK_UNANSWERED: Sound.DECLINED,
-    TapNotice.NO_VOUCHER: Sound.DECLINED,
-    TapNotice.VOUCHER_USED: Sound.DECLINED,
-    TapNotice.VOUCHER_WORTH_MORE: Sound.HOLD_AGAIN,
-}
-_GOES_BACK: Final[Mapping[PaymentMethod, str]] = {
-    PaymentMethod.CASH: "In cash, as it was paid.",
-    PaymentMethod.CARD: "On the card that paid it.",
-    PaymentMethod.VOUCHER: "Give the voucher back: it is good again.",
-}
-_ONLY_ON: Final[Mapping[Operation, str]] = {
-    Operation.VOID: "On the wristband that paid, and on no other.",
-    Operation.REISSUE: "On the wristband that shows too little, and on no other.",
-}
-_SAME_AGAIN: Final = "On the wristband that was held before, and on no other."
-_ASK_GOODS: Final = "the {order} was charged, the wristband used since. Were the goods handed out?"
-
-_STANDING: Final = frozenset(
-    {
-        TapNotice.ARMED,
-        TapNotice.STILL_ARMED,
-        TapNotice.VOID_ARMED,
-        TapNotice.HOLD_AGAIN,
-        TapNotice.UNFINISHED_AT_START,
-        TapNotice.PAID_BEFORE_RESTART,
-        TapNotice.ASK_SERVED,
-        TapNotice.STILL_TO_PAY,
-        TapNotice.AT_TERMINAL,
-        TapNotice.ASK_TERMINAL,
-        TapNotice.SOLD_BEFORE_RESTART,
-        TapNotice.VOUCHER_WORTH_MORE,
-    }
-)
-"""Notices of what stays so until somebody acts: :func:`steady_panel` says them for as long."""
-_NOTICES: Final[Mapping[TapNotice, tuple[Light, str, str]]] = {
-    TapNotice.TAKE_AWAY: (Light.AMBER, "TAKE IT AWAY", "Please take your wristband away."),
-    TapNotice.WAITED_TOO_LONG: (Light.PLAIN, "TIME IS UP", "Nothing was charged."),
-    TapNotice.CANCELLED: (Light.PLAIN, "CANCELLED", "Nothing was charged."),
-    TapNotice.NOT_WITHOUT_WRISTBAND: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
-    TapNotice.NOTHING_TO_CANCEL: (Light.PLAIN, "NO ORDER", ""),
-    TapNotice.NOTHING_TO_ANSWER: (Light.PLAIN, "NO QUESTION", ""),
-    TapNotice.ANOTHER_WRISTBAND: (Light.AMBER, "OTHER WRISTBAND", "Nothing was charged to this one."),
-    TapNotice.NOT_THE_ONE_THAT_PAID: (Light.AMBER, "OTHER WRISTBAND", "Nothing was changed on this one."),
-    TapNotice.NOT_THE_OLD_ONE: (Light.AMBER, "OLD WRISTBAND", "Please hold your new wristband to the reader."),
-    TapNotice.NOTHING_TO_VOID: (Light.PLAIN, "NO SALE", ""),
-    TapNotice.CANNOT_FOLLOW: (Light.AMBER, "TO THE TILL", "The staff of a till can help you."),
-    TapNotice.EARLIER_ORDER_NOT_CHARGED: (Light.PLAIN, "NOT CHARGED", "An earlier order was not charged."),
-    TapNotice.PAID_SEEN: (Light.PLAIN, "DONE", ""),
-    TapNotice.CHECK_NEEDED: (Light.AMBER, "ONE MOMENT", "Your wristband is being checked. Nothing was charged."),
-    TapNotice.CHECK_ANSWERED: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
-    TapNotice.CHECK_UNANSWERED: (Light.AMBER, "NO ANSWER", "Nothing was charged. A bar with a network can check it."),
-    TapNotice.FINISH_FIRST: (Light.AMBER, "ONE ORDER FIRST", "One moment, please."),
-    TapNotice.NOTHING_TO_PAY: (Light.PLAIN, "NO ORDER", ""),
-    TapNotice.ONLY_CASH: (Light.AMBER, "IN CASH", "It was paid in cash."),
-    TapNotice.ONLY_CARD: (Light.AMBER, "BY CARD", "It was paid by card."),
-    TapNotice.ONLY_VOUCHER: (Light.AMBER, "BY VOUCHER", "It was paid by voucher."),
-    TapNotice.VOUCHER_DIGITS: (Light.AMBER, "TYPE IT AGAIN", "One moment, please."),
-    TapNotice.NO_VOUCHER: (Light.RED, "NO VOUCHER", "This number is not known here."),
-    TapNotice.VOUCHER_UNCHECKED: (Light.AMBER, "NO VOUCHERS", "This bar takes no vouchers yet."),
-    TapNotice.VOUCHER_USED: (Light.RED, "USED BEFORE", "This voucher was used before."),
-    TapNotice.VOUCHER_PAYS_ALREADY: (Light.AMBER, "PAYS ALREADY", "This voucher pays for your order already."),
-    TapNotice.TOO_MANY_PARTS: (Light.AMBER, "TOO MANY PARTS", "Please pay the rest in one go."),
-    TapNotice.ONLY_WRISTBAND: (Light.AMBER, "BY WRISTBAND", "Please hold the wristband that paid to the reader."),
-    TapNotice.CARD_NOT_CHARGED: (Light.RED, "NOT CHARGED", "Your card was not charged."),
-    TapNotice.CHARGED_AFTER_ALL: (Light.AMBER, "CARD CHARGED", "Your card was charged."),
-    TapNotice.PART_CREDITED: (Light.PLAIN, "CANCELLED", "The money is yours again: a till puts it on your wristband."),
-    TapNotice.CREDITED: (Light.PLAIN, "GIVEN BACK", "The money is yours again: the till puts it on your wristband."),
-}
 
 GREEN_S: Final = 4.0
 RED_S: Final = 8.0
-"""Somebody has to read the reason."""
 NOTICE_S: Final = 5.0
 BALANCE_S: Final = 12.0
-"""A guest reads what was paid, and asks."""
 HELP_S: Final = 120.0
-"""Staff and guest talk about what he paid."""
+"""Long enough for staff and guest to go through disputed purchases."""
+_ONLY_ON: Final = {
+    Operation.VOID: _("On the wristband that paid, and on no other."),
+    Operation.REISSUE: _("On the wristband that shows too little, and on no other."),
+}
 
 
 def transient_panel(screen: Screen, currency: Currency) -> tuple[Panel, float] | None:
-    """The panel for what has just happened and its seconds, or None for what :func:`steady_panel` says for longer."""
+    """Return a screen's panel and its display time in seconds, or None if the steady panel covers it."""
     match screen:
         case Green():
             return _green(screen, currency), GREEN_S
-        case Red(card=card, account=account) if assistance.offers(card, account, currency):
-            said, offers = assistance.sentence(card, account, currency), assistance.offers(card, account, currency)
-            return Panel(Light.RED, "NOT ACCEPTED", "", "You need a new wristband.", said, offers=offers), HELP_S
         case OrderSettled():
-            return payment_panels.settled(screen, currency), GREEN_S
-        case Red(basket=order, refusal=refusal, available_minor=has):
-            word, amount = ("DECLINED", _amount(order.amount_minor, currency)) if order else ("NOT ACCEPTED", "")
-            staff = refusal.staff
-            if staff == refusal.attendee:  # Once is enough; what is left to say is what to do.
-                staff = "Do not serve." if order and order.operation is Operation.SALE else ""
-            part = currency.format(has)
-            offers = ((f"Take the {part}, the rest another way", f"part {part}"),) if has else ()
-            return Panel(Light.RED, word, amount, refusal.attendee, staff, offers=offers), RED_S
-        case Balance(balance_minor=balance, card=card, account=account):
-            table, said = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
-            panel = Panel(
-                Light.PLAIN, "BALANCE", currency.format(balance), "This is on your wristband.", said, table=table
-            )
+            return payment_panels.settled_panel(screen, currency), GREEN_S
+        case Red(card=card, account=account) if offers := assistance.offers(card, account, currency):
+            staff = assistance.sentence(card, account, currency)
+            return Panel(Light.RED, _("NOT ACCEPTED"), "", _("You need a new wristband."), staff, offers=offers), HELP_S
+        case Red():
+            return _red(screen, currency), RED_S
+        case Balance(card=card, account=account):
+            table, staff = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
+            amount = currency.format(screen.balance_minor)
+            panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is on your wristband."), staff, table=table)
             return panel, BALANCE_S if table else NOTICE_S
-        case Amber(notice=notice) if notice in _STANDING:
-            return None
-        case Amber(notice=notice, operation=operation, amount_minor=minor):
-            light, word, attendee = _NOTICES.get(notice, (Light.AMBER, "PLEASE READ", ""))
-            amount = "" if operation is None else _amount(minor, currency)
-            staff = _sentence(notice_text(screen, currency))
-            if notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
-                attendee = "If your wristband shows less than before, please ask at the till."
-            return Panel(light, word, amount, attendee, staff), NOTICE_S
+        case Amber():
+            return (_amber(screen, currency), NOTICE_S) if notice_style(screen.notice).title else None
         case CommandRejected():
-            return rejection_panel(_sentence(notice_text(screen, currency)))
+            return rejection_panel(capitalise(notice_text(screen, currency)))
 
 
 def rejection_panel(text: str) -> tuple[Panel, float]:
-    """Something about what staff did or what lies on the reader; no money moved."""
-    return Panel(Light.PLAIN, "PLEASE NOTE", staff=text, is_rejection=True), NOTICE_S
+    return Panel(Light.PLAIN, _("PLEASE NOTE"), staff=text, is_rejection=True), NOTICE_S
 
 
 def sound_for(screen: Screen) -> Sound | None:
-    """What is heard with it."""
     match screen:
         case Green() | OrderSettled():
             return Sound.PAID
         case Red():
             return Sound.DECLINED
         case Amber(notice=notice):
-            return SOUNDS.get(notice)
+            return notice_style(notice).sound
         case CommandRejected() | Balance():
             return None
 
 
 def decided_tap_id(screen: Screen) -> bytes:
-    """The id of the tap that this screen is the end of; empty for any other screen."""
+    """Return the id of the tap or order whose result this screen shows, or empty bytes."""
     match screen:
         case Green(intent=intent):
             return intent.tap_id
-        case OrderSettled(order=rung):
-            return rung.nonce
-        case Red(basket=order) if order is not None:
-            return order.tap_id
+        case OrderSettled(order=order):
+            return order.nonce
+        case Red(basket=basket) if basket is not None:
+            return basket.tap_id
         case _:
             return b""
 
 
-def closed_panel(why: str) -> Panel:
-    """No order can be taken, and `why` says what that means and what to do."""
-    return Panel(Light.AMBER, "CLOSED", attendee="Please order at another bar.", staff=why)
+def steady_panel(state: TapState, currency: Currency, commands: tuple[str, ...], obstacle: str | None = None) -> Panel:
+    """Return the panel for the current state.
 
-
-def steady_panel(
-    machine: TapState, currency: Currency, sells: tuple[Choice, ...], obstacle: str | None = None
-) -> Panel:
-    """Where the terminal stands while nothing happens. `sells` is what this device may ring up, but for an obstacle."""
+    `commands` are the order and payment commands that this device offers. An `obstacle` is a reason to take no orders.
+    """
     if currency is NO_CURRENCY and obstacle is None:
-        return Panel(
-            Light.AMBER,
-            "NOT READY",
-            attendee="This bar opens soon.",
-            staff="This device has no venue document yet, so nothing can be charged: let it meet another device.",
-        )
-    if machine.partial is not None and machine.partial.order.is_settled:
-        return payment_panels.sold_before(machine.partial.order, currency)
-    phase, takes = _settled(machine), [one for one in sells if one in payment_panels.PAYS]
-    sells = tuple(one for one in sells if one not in takes)
-    if (
-        panel := payment_panels.standing(
-            phase, currency, takes, () if machine.partial else sells, machine.pending_voucher
-        )
-    ) is not None:
+        staff = _("This device has no venue document yet, so nothing can be charged: connect it to another device.")
+        return Panel(Light.AMBER, _("NOT READY"), "", _("This bar opens soon."), staff)
+    if state.partial is not None and state.partial.order.is_settled:
+        return payment_panels.unseen_sale_panel(state.partial.order, currency)
+    phase = _resting_phase(state)
+    new_orders = () if state.partial else tuple(command for command in commands if command not in HANDLERS_BY_COMMAND)
+    if panel := payment_panels.open_order_panel(phase, currency, commands, new_orders, state.pending_payment):
         return panel
     match phase:
         case Idle():
-            unseen = _paid_unseen(machine)
-            if unseen is not None:
-                return _serve(unseen, currency, sells)
-            if obstacle is not None:
-                return closed_panel(obstacle)
-            return _ready(sells if machine.last_sale is None else (*sells, Choice.VOID, Choice.RECEIPT))
-        case Armed(basket=basket, previous=before):
-            return _armed(basket, before, currency, (*payment_panels.ways(basket, takes), Choice.CANCEL))
+            return _idle(state, currency, new_orders, obstacle)
+        case Armed(basket=basket):
+            return _armed(phase, currency, (*payment_choices(basket.order, commands), Choice.CANCEL))
         case Unfinished(intent=intent):
-            return Panel(
-                Light.AMBER,
-                "HOLD AGAIN",
-                _amount(intent.amount_minor, currency),
-                "Please hold the same wristband to the reader again. You pay once.",
-                "Not finished: hold the SAME wristband again, or cancel. It is charged once at most.",
-                (Choice.CANCEL,),
-            )
+            amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
+            attendee = _("Please hold the same wristband to the reader again. You pay once.")
+            staff = _("Not finished: hold the SAME wristband again, or cancel. It is charged once at most.")
+            return Panel(Light.AMBER, _("HOLD AGAIN"), amount, attendee, staff, choices, asks_for_wristband=True)
         case ConfirmingServed(intent=intent):
-            asks_cash = balance_text.NOT_OF_A_SALE.get((TapNotice.ASK_SERVED, intent.operation))
-            return Panel(
-                Light.AMBER,
-                "CASH?" if asks_cash else "SERVED?",
-                currency.format(intent.amount_minor),
-                "One moment, please.",
-                _sentence((asks_cash or _ASK_GOODS).format(order=order_text(intent, currency))),
-                (Choice.SERVED, Choice.NOT_SERVED),
-            )
+            return _confirm_served(intent, currency)
         case _:
-            return Panel(Light.PLAIN, "HOLD STILL", attendee="One moment: leave the wristband on the reader.")
+            attendee = _("One moment: leave the wristband on the reader.")
+            return Panel(Light.PLAIN, _("HOLD STILL"), "", attendee, asks_for_wristband=True)
 
 
 def without_wristbands(panel: Panel) -> Panel:
-    """The same at a register that has no antenna."""
-    says = "Please pay." if panel.amount else ""
-    attendee = says if "wristband" in panel.attendee else panel.attendee
-    return replace(panel, attendee=attendee, choices=tuple(one for one in panel.choices if one in CASH_ONLY))
+    """Adapt a steady panel to a register that has no antenna."""
+    if panel.asks_for_wristband:
+        panel = replace(panel, attendee=_("Please pay.") if panel.amount else "", asks_for_wristband=False)
+    return replace(panel, choices=tuple(choice for choice in panel.choices if choice in CHOICES_WITHOUT_ANTENNA))
 
 
-def _armed(basket: Basket, before: PreviousOrder, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
-    corrects = basket.operation is Operation.REISSUE and basket.card != b""
-    word, amount = OPERATIONS[basket.operation].waiting_title, _amount(basket.amount_minor, currency)
-    if basket.refund_method is not None:
-        return Panel(Light.PLAIN, word, amount, "You get this much back.", _GOES_BACK[basket.refund_method], choices)
-    staff = _ONLY_ON.get(basket.operation, _SAME_AGAIN) if basket.card else _armed_staff(basket, before, currency)
-    word = "TO CORRECT" if corrects else word
-    return Panel(Light.PLAIN, word, amount, "Hold your wristband to the reader.", staff, choices)
-
-
-def _armed_staff(basket: Basket, before: PreviousOrder, currency: Currency) -> str:
-    return f"{basket.note or products_of(basket)}{previous_order_text(before, currency, is_replaced=True)}".strip()
-
-
-def _settled(machine: TapState) -> Phase:
-    """Where a phase that only waits for a screen to be seen leads."""
-    match machine.phase:
+def _resting_phase(state: TapState) -> Phase:
+    """Return the current phase or, while the green screen is being displayed, the phase that follows."""
+    match state.phase:
         case Acknowledging(armed=None):
-            return Idle() if machine.partial is None else Idle(next_basket(machine.partial.order))
+            return Idle() if state.partial is None else Idle(next_basket(state.partial.order))
         case Acknowledging(armed=Basket() as armed):
             return Armed(armed, since_us=0)
         case phase:
             return phase
 
 
-def _paid_unseen(machine: TapState) -> Intent | None:
-    """The newest tap whose green light nobody saw; not the one that is green at this moment."""
-    now_green = machine.phase.intent.tap_id if isinstance(machine.phase, Acknowledging) else b""
-    paid = [one.intent for one in machine.open_intents if one.committed and one.intent.tap_id != now_green]
-    return paid[-1] if paid else None
+def _idle(state: TapState, currency: Currency, new_orders: tuple[str, ...], obstacle: str | None) -> Panel:
+    green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
+    if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
+        return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))
+    if obstacle is not None:
+        return Panel(Light.AMBER, _("CLOSED"), "", _("Please order at another bar."), obstacle)
+    choices = new_orders if state.last_sale is None else (*new_orders, Choice.VOID, Choice.RECEIPT)
+    attendee = _("Hold your wristband to the reader to see what is on it.")
+    return Panel(Light.PLAIN, _("READY"), "", attendee, choices=choices, asks_for_wristband=True)
 
 
-def _ready(sells: tuple[Choice, ...]) -> Panel:
-    return Panel(
-        Light.PLAIN, "READY", attendee="Hold your wristband to the reader to see what is on it.", choices=sells
-    )
+def _armed(phase: Armed, currency: Currency, choices: tuple[str, ...]) -> Panel:
+    basket = phase.basket
+    title, amount = OPERATIONS[basket.operation].waiting_title, _amount(basket.amount_minor, currency)
+    if basket.refund_method is not None:
+        staff = HANDLERS[basket.refund_method].refund_instruction
+        return Panel(Light.PLAIN, title, amount, _("You get this much back."), staff, choices)
+    if basket.card:
+        title = _("TO CORRECT") if basket.operation is Operation.REISSUE else title
+        staff = _ONLY_ON.get(basket.operation, _("On the wristband that was held before, and on no other."))
+    else:
+        previous = previous_order_text(phase.previous, currency, is_replaced=True)
+        staff = sentences(basket.note or products_of(basket), previous)
+    attendee = _("Hold your wristband to the reader.")
+    return Panel(Light.PLAIN, title, amount, attendee, staff, choices, asks_for_wristband=True)
 
 
-def _serve(intent: Intent, currency: Currency, sells: tuple[Choice, ...]) -> Panel:
-    done = balance_text.NOT_OF_A_SALE.get((TapNotice.PAID_BEFORE_RESTART, intent.operation))
-    if done is not None:
-        said = _sentence(done.format(order=order_text(intent, currency)))
-        amount = _amount(intent.amount_minor, currency)
-        return Panel(Light.AMBER, "DONE BEFORE", amount, "This is done.", said, (Choice.SERVED, *sells))
-    return Panel(
-        Light.AMBER,
-        "PAID: SERVE",
-        _amount(intent.amount_minor, currency),
-        "This is paid.",
-        f"The {order_text(intent, currency)} was paid before the restart: serve it, then say 'served'. It is not "
-        "charged again.",
-        (Choice.SERVED, *sells),
-    )
+def _confirm_served(intent: Intent, currency: Currency) -> Panel:
+    order, amount = order_text(intent, currency), currency.format(intent.amount_minor)
+    about_cash = operation_variant(TapNotice.ASK_SERVED, intent.operation, order)
+    about_goods = _("the {order} was charged, the wristband used since. Were the goods handed out?").format(order=order)
+    title, staff = _("CASH?") if about_cash else _("SERVED?"), capitalise(about_cash or about_goods)
+    return Panel(Light.AMBER, title, amount, _("One moment, please."), staff, (Choice.SERVED, Choice.NOT_SERVED))
+
+
+def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str, ...]) -> Panel:
+    order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
+    if variant := operation_variant(TapNotice.PAID_BEFORE_RESTART, intent.operation, order):
+        return Panel(Light.AMBER, _("DONE BEFORE"), amount, _("This is done."), capitalise(variant), choices)
+    text = _("The {order} was paid before the restart: serve it, then {confirm}. It is not charged again.")
+    staff = capitalise(text.format(order=order, confirm=CONFIRM_SERVED))
+    return Panel(Light.AMBER, _("PAID: SERVE"), amount, _("This is paid."), staff, choices)
 
 
 def _green(screen: Green, currency: Currency) -> Panel:
-    intent = screen.intent
-    left = f"{currency.format(screen.balance_minor)} on your wristband."
+    intent, operation = screen.intent, OPERATIONS[screen.intent.operation]
+    title, staff = operation.done_title, operation.instruction
     if screen.already_paid:
-        word, staff = (
-            "PAID BEFORE",
-            "Paid before the interruption, not charged again. Serve it if that was not done.",
-        )
-    else:
-        _, _, _, word, staff = OPERATIONS[intent.operation]
-        if intent.operation is Operation.SALE and (ordered := products_of(intent)):
-            staff = f"Serve {ordered}."
-    return Panel(Light.GREEN, word, _amount(intent.amount_minor, currency), left, staff)
+        title = _("PAID BEFORE")
+        staff = _("Paid before the interruption, not charged again. Serve it if that was not done.")
+    elif intent.operation is Operation.SALE and (items := products_of(intent)):
+        staff = _("Serve {items}.").format(items=items)
+    attendee = _("{amount} on your wristband.").format(amount=currency.format(screen.balance_minor))
+    return Panel(Light.GREEN, title, _amount(intent.amount_minor, currency), attendee, staff)
+
+
+def _red(screen: Red, currency: Currency) -> Panel:
+    basket, attendee, staff = screen.basket, screen.refusal.attendee, screen.refusal.staff
+    title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
+    if staff == attendee:  # Show a shared message only once.
+        staff = _("Do not serve.") if basket and basket.operation is Operation.SALE else ""
+    balance = currency.format(screen.available_minor)
+    offer = (_("Take the {balance}, the rest another way").format(balance=balance), f"part {balance}")
+    return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())
+
+
+def _amber(screen: Amber, currency: Currency) -> Panel:
+    style = notice_style(screen.notice)
+    amount, attendee = "" if screen.operation is None else _amount(screen.amount_minor, currency), style.attendee
+    if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
+        attendee = _("If your wristband shows less than before, please ask at the till.")
+    return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency)))
 
 
 def _amount(minor: int, currency: Currency) -> str:
-    """Nothing where the wristband decides (a payout), or where a new one is issued with nothing on it."""
+    """Format an amount, leaving it blank for 0 (a payout or an empty new wristband)."""
     return currency.format(minor) if minor else ""
-
-
-def _sentence(text: str) -> str:
-    return text[:1].upper() + text[1:]

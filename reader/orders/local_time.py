@@ -1,4 +1,4 @@
-"""How a register writes when something was. Pure."""
+"""Timestamps for receipts and reports."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from datetime import UTC, datetime
 
 
 def format_local_time(time_ms: int) -> str:
-    """Date and time of this machine's zone."""
+    """Format Unix milliseconds in this machine's time zone."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).astimezone().strftime("%Y-%m-%d %H:%M:%S")

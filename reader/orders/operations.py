@@ -1,9 +1,4 @@
-"""What each operation of a tap is at a counter: one row an operation. Pure.
-
-What it does to an account is the law's: `ROLE_FOR` (mesh.entries.tap_validation), `CREDITS` (card_account),
-`ABOUT_BYTES`
-(tap_entry).
-"""
+"""Names and panel texts of tap operations. docs/spec/tap.md defines their effect on accounts."""
 
 from __future__ import annotations
 
@@ -11,10 +6,11 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
+from mesh.messages import Message, _
 
 
 class Handover(Enum):
-    """What changes hands besides. Where a tap broke off, only staff knows whether it did."""
+    """The goods or cash exchanged for an operation. After a torn tap, only staff know whether that happened."""
 
     GOODS = "goods"
     CASH = "cash"
@@ -22,9 +18,10 @@ class Handover(Enum):
 
 
 class OperationInfo(NamedTuple):
-    """The words are for a screen: while the order waits, when it is done, and what staff does then."""
+    """`name` appears in JSON output. `instruction` tells staff what to do after the green light."""
 
     name: str
+    amount_text: Message
     handover: Handover
     waiting_title: str
     done_title: str
@@ -32,13 +29,31 @@ class OperationInfo(NamedTuple):
 
 
 OPERATIONS: Final = {
-    Operation.ISSUE: OperationInfo("issue", Handover.CASH, "NEW WRISTBAND", "READY TO USE"),
-    Operation.TOP_UP: OperationInfo("top-up", Handover.CASH, "TO TOP UP", "TOPPED UP"),
-    Operation.SALE: OperationInfo("sale", Handover.GOODS, "TO PAY", "PAID", "Serve."),
-    Operation.VOID: OperationInfo(
-        "void", Handover.NOTHING, "TO GIVE BACK", "GIVEN BACK", "Taken back: hand nothing out."
+    Operation.ISSUE: OperationInfo(
+        "issue", _("issue of {amount}"), Handover.CASH, _("NEW WRISTBAND"), _("READY TO USE")
     ),
-    Operation.REFUND: OperationInfo("refund", Handover.NOTHING, "TO GIVE BACK", "GIVEN BACK"),
-    Operation.PAYOUT: OperationInfo("payout", Handover.CASH, "TO PAY OUT", "PAID OUT", "Hand this much out in cash."),
-    Operation.REISSUE: OperationInfo("reissue", Handover.NOTHING, "TO MOVE HERE", "READY TO USE"),
+    Operation.TOP_UP: OperationInfo("top-up", _("top-up of {amount}"), Handover.CASH, _("TO TOP UP"), _("TOPPED UP")),
+    Operation.SALE: OperationInfo("sale", _("sale of {amount}"), Handover.GOODS, _("TO PAY"), _("PAID"), _("Serve.")),
+    Operation.VOID: OperationInfo(
+        "void",
+        _("void of {amount}"),
+        Handover.NOTHING,
+        _("TO GIVE BACK"),
+        _("GIVEN BACK"),
+        _("Taken back: hand nothing out."),
+    ),
+    Operation.REFUND: OperationInfo(
+        "refund", _("refund of {amount}"), Handover.NOTHING, _("TO GIVE BACK"), _("GIVEN BACK")
+    ),
+    Operation.PAYOUT: OperationInfo(
+        "payout",
+        _("payout of {amount}"),
+        Handover.CASH,
+        _("TO PAY OUT"),
+        _("PAID OUT"),
+        _("Hand this much out in cash."),
+    ),
+    Operation.REISSUE: OperationInfo(
+        "reissue", _("reissue of {amount}"), Handover.NOTHING, _("TO MOVE HERE"), _("READY TO USE")
+    ),
 }

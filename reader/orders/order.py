@@ -1,54 +1,64 @@
-"""What staff rang up, and how it is paid: what the SALE entry will say. Pure.
+"""An order at the checkout, with the payments made so far.
 
-An order is paid by one wristband, or in parts: several wristbands, cash, a card. Its SALE entry is written with the
-last part. One that takes an earlier sale back goes the same way, on what paid that sale. A venue without a price
-list sells amounts that somebody typed: one line each.
+An order may be split across several payments, and its SALE entry is written with the last one. A refund is an order
+with negated lines. Without a price list, an order is a single line with the typed amount.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 
 from mesh.core.codec import Value
-from mesh.entries import sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import (
+    NONCE_BYTES,
+    LineKind,
+    Order,
+    SaleBody,
+    Tender,
+    derive_tap_id,
+    open_amount_line,
+    parse_order,
+)
 from mesh.errors import PeerError
+from mesh.messages import _, join
 
 
 @dataclass(frozen=True, slots=True)
 class OrderPayment:
-    """A part of an order that is paid; one of less than nothing is given back."""
+    """A payment towards an order; negative for a refund."""
 
-    kind: sale.PaymentMethod
+    kind: PaymentMethod
     amount_minor: int
     reference: bytes = b""
-    """Of a wristband the tap id; of a card what its terminal answered."""
+    """The tap id, the card terminal's reference or the voucher number."""
     card: bytes = b""
-    """The wristband, 8 bytes."""
+    """Taps only: the 8-byte wristband id."""
     written_hash: bytes = b""
-    """Of the record that the tap left on it, 32 bytes."""
+    """Taps only: the 32-byte hash of the written record."""
 
     @property
-    def tender(self) -> sale.Tender:
-        return sale.Tender(self.kind, self.amount_minor, self.reference)
+    def tender(self) -> Tender:
+        return Tender(self.kind, self.amount_minor, self.reference)
 
 
 @dataclass(frozen=True, slots=True)
 class CheckoutOrder:
-    """A sale before it is paid, or one that takes another back."""
+    """A sale or refund in progress."""
 
     nonce: bytes
-    """16 fresh random bytes."""
-    content: sale.Order
+    """16 random bytes that identify the order."""
+    content: Order
     about: bytes = b""
-    """The nonce of the sale that it takes back, or a part of it."""
+    """Refunds only: the nonce of the original sale."""
     summary: str = ""
-    """What to serve, by the names of the products; empty for an amount that was typed."""
+    """The items to serve, such as "2 Beer, 1 Fries". Empty for a typed amount."""
     payments: tuple[OrderPayment, ...] = ()
     tap_attempts: int = 0
-    """Taps that were begun for it: each has an id of its own."""
+    """Number of tap ids used so far."""
     refunds_due: tuple[OrderPayment, ...] = ()
-    """Of one that takes another back: what is still to be given back, by what paid that sale, in this order."""
+    """Refunds only: the amounts still to return, in order, each to the method that paid it."""
 
     @property
     def total_minor(self) -> int:
@@ -56,123 +66,102 @@ class CheckoutOrder:
 
     @property
     def remaining_minor(self) -> int:
-        """What is still to be paid; less than nothing where it is to be given back."""
-        return self.total_minor - sum(part.amount_minor for part in self.payments)
+        """The unpaid amount; negative if money is owed to the guest."""
+        return self.total_minor - sum(payment.amount_minor for payment in self.payments)
 
     @property
     def is_settled(self) -> bool:
-        """Whether all of it is paid, or given back: then it is sold."""
         return not self.remaining_minor and not self.refunds_due
 
     @property
-    def tap_id(self) -> bytes:
-        """Of the next tap that pays it. The first that takes a sale back names that sale's tap in its entry, and so
-        commits to the lines without a hash."""
-        return (
-            self.nonce
-            if self.about and not self.tap_attempts
-            else sale.derive_tap_id(self.nonce, self.content, self.tap_attempts)
-        )
+    def due_minor(self) -> int:
+        """The most that the next payment or refund can settle."""
+        return self.refunds_due[0].amount_minor if self.refunds_due else self.remaining_minor
 
-    def with_payment(self, part: OrderPayment) -> CheckoutOrder:
-        """The same, with one part more paid."""
-        is_tap = part.kind is sale.PaymentMethod.WRISTBAND
-        return replace(
-            self,
-            payments=(*self.payments, part),
-            tap_attempts=self.tap_attempts + is_tap,
-            refunds_due=self.refunds_due[1:],
-        )
+    @property
+    def tap_id(self) -> bytes:
+        """The id of the next tap: a hash that commits to the order's lines."""
+        if self.about and not self.tap_attempts:
+            return self.nonce  # A refund's first tap names the original tap, which already commits to them.
+        return derive_tap_id(self.nonce, self.content, self.tap_attempts)
+
+    def with_payment(self, payment: OrderPayment) -> CheckoutOrder:
+        payments, attempts = (*self.payments, payment), self.tap_attempts + (payment.kind is PaymentMethod.WRISTBAND)
+        return replace(self, payments=payments, tap_attempts=attempts, refunds_due=self.refunds_due[1:])
 
     def without_tap(self, tap_id: bytes) -> CheckoutOrder:
-        """The same, once this tap was taken back."""
-        return replace(self, payments=tuple(part for part in self.payments if part.reference != tap_id))
+        return replace(self, payments=tuple(payment for payment in self.payments if payment.reference != tap_id))
 
     def with_new_tap_id(self) -> CheckoutOrder:
-        """The same, after a tap that was given up."""
         return replace(self, tap_attempts=self.tap_attempts + 1)
 
-    def refund(self, nonce: bytes, lines: Sequence[sale.OrderLine] | None = None, said: str = "") -> CheckoutOrder:
-        """What gives back these lines of a sale, or all of it: on what paid it, the last part first, and vouchers after
-        all else: they go back whole."""
-        given = tuple(map(_negate, self.content.lines if lines is None else lines))
-        left, back = sum(line.gross_minor for line in given), []
-        vouchers = [part for part in reversed(self.payments) if part.kind is sale.PaymentMethod.VOUCHER]
-        for part in (*(one for one in reversed(self.payments) if one not in vouchers), *vouchers):
-            if not left:
-                break  # A few lines of a sale that was paid in parts: the last parts are enough.
-            amount = max(left, -part.amount_minor) if left < 0 else min(left, -part.amount_minor)
-            if amount:
-                # Only a whole tap can be given back in the ledger, so only of one it is said what it wrote.
-                written = part.written_hash if amount == -part.amount_minor else b""
-                back.append(replace(part, amount_minor=amount, written_hash=written))
-                left -= amount
-        return CheckoutOrder(
-            nonce, replace(self.content, lines=given), self.nonce, said or self.summary, refunds_due=tuple(back)
-        )
-
     def sale_body(self, number: int) -> bytes:
-        """The body of the SALE entry; `number` is that of the receipt."""
-        return sale.SaleBody(
-            number, self.nonce, self.content, tuple(part.tender for part in self.payments), self.about
+        """Encode the SALE entry's body with this receipt number."""
+        return SaleBody(
+            number, self.nonce, self.content, tuple(payment.tender for payment in self.payments), self.about
         ).encode()
 
     def as_value(self) -> Value:
-        """As an intent keeps it."""
+        """Return the CBOR value that is stored in intents and saved orders."""
         fields: list[Value] = [self.nonce, self.content.as_value(), self.about]
         if not (self.payments or self.tap_attempts or self.refunds_due):
-            return [*fields, self.summary] if self.summary else fields
-        parts: list[Value] = [list(map(_encode_payment, parts)) for parts in (self.payments, self.refunds_due)]
-        return [*fields, self.summary, self.tap_attempts, *parts]
+            return [*fields, str(self.summary)] if self.summary else fields
+        payments: list[Value] = [list(map(_encode_payment, payments)) for payments in (self.payments, self.refunds_due)]
+        return [*fields, str(self.summary), self.tap_attempts, *payments]
 
 
 def order_for_amount(amount_minor: int, nonce: bytes, begun_ms: int, cashier: int = 0) -> CheckoutOrder:
-    """An amount that staff typed, at this time since 1970."""
-    return CheckoutOrder(nonce, sale.Order(b"", cashier, 0, begun_ms, (sale.open_amount_line(amount_minor),)))
+    """Build a one-line order for a typed amount. `begun_ms` is Unix time."""
+    return CheckoutOrder(nonce, Order(b"", cashier, 0, begun_ms, (open_amount_line(amount_minor),)))
 
 
-def _negate(line: sale.OrderLine) -> sale.OrderLine:
-    net = None if line.net_minor is None else -line.net_minor
-    return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net)
+def _encode_payment(payment: OrderPayment) -> Value:
+    return list(astuple(payment))
 
 
-def _encode_payment(part: OrderPayment) -> Value:
-    return list(astuple(part))
+def summarise(items: Iterable[str], returned: Iterable[tuple[int, str]]) -> str:
+    """Build an order's summary from its item texts and the quantity and name of each returned deposit."""
+    template = _("{quantity} {name} back")
+    return join(", ", [*items, *(template.format(quantity=quantity, name=name) for quantity, name in returned)])
+
+
+def _decode_summary(stored: str, content: Order) -> str:
+    """Make a stored summary translatable again. It ends with ", QUANTITY NAME back" for each returned deposit."""
+    rest, returned = f", {stored}", list[tuple[int, str]]()
+    for quantity in (abs(line.quantity) for line in reversed(content.lines) if line.kind is LineKind.CUP_BACK):
+        rest, _separator, name = rest.rpartition(f", {quantity} ")
+        returned.insert(0, (quantity, name.removesuffix(" back")))
+    summary = summarise([rest.removeprefix(", ")], returned)
+    return summary if summary == stored else stored
 
 
 def decode_checkout_order(value: Value) -> CheckoutOrder | None:
-    """What :meth:`CheckoutOrder.as_value` gave; None where it is something else."""
+    """Invert :meth:`CheckoutOrder.as_value`. Return None if the value is malformed."""
     match value:
-        case [bytes(nonce), order, bytes(about), *more] if len(nonce) == sale.NONCE_BYTES and len(about) in {
-            0,
-            sale.NONCE_BYTES,
-        }:
+        case [bytes(nonce), body, bytes(about), *rest] if len(nonce) == NONCE_BYTES and len(about) in {0, NONCE_BYTES}:
             try:
-                rung = CheckoutOrder(nonce, sale.parse_order(order), about)
+                content = parse_order(body)
             except PeerError:
                 return None
         case _:
             return None
-    match more:
+    match rest:
         case []:
-            return rung
-        case [str(said)]:
-            return replace(rung, summary=said)
-        case [str(said), int(tries), list(paid), list(back)]:
-            parts = [[_decode_payment(part) for part in some] for some in (paid, back)]
-            known = [tuple(part for part in some if part is not None) for some in parts]
-            if [len(some) for some in known] != [len(paid), len(back)]:
+            return CheckoutOrder(nonce, content, about)
+        case [str(summary)]:
+            return CheckoutOrder(nonce, content, about, _decode_summary(summary, content))
+        case [str(summary), int(attempts), list(paid), list(due)]:
+            payments, refunds = (tuple(filter(None, map(_decode_payment, values))) for values in (paid, due))
+            if (len(payments), len(refunds)) != (len(paid), len(due)):
                 return None
-            return replace(rung, summary=said, tap_attempts=tries, payments=known[0], refunds_due=known[1])
+            return CheckoutOrder(nonce, content, about, _decode_summary(summary, content), payments, attempts, refunds)
         case _:
             return None
 
 
 def _decode_payment(value: Value) -> OrderPayment | None:
     match value:
-        case [int(kind), int(amount), bytes(reference), bytes(card), bytes(written)] if (
-            0 <= kind <= max(sale.PaymentMethod)
-        ):
-            return OrderPayment(sale.PaymentMethod(kind), amount, reference, card, written)
+        case [int(kind), int(amount), bytes(reference), bytes(card), bytes(written)] if 0 <= kind <= max(PaymentMethod):
+            return OrderPayment(PaymentMethod(kind), amount, reference, card, written)
         case _:
             return None

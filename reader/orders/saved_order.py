@@ -1,8 +1,4 @@
-"""What own.db keeps beside the taps that are under way, under names that are no tap ids. Pure.
-
-* An order of which a part is paid, until the rest is, or until it is given up. A register has one at a time.
-* Who sells, and whether cash is taken: what the last TILL entries say, so that a start need not look for them.
-"""
+"""Two extra rows in own.db's intent table, under reserved keys: the partially paid order and the register state."""
 
 from __future__ import annotations
 
@@ -21,38 +17,35 @@ REGISTER_KEY: Final = b"register's state"
 
 @dataclass(frozen=True, slots=True)
 class SavedOrder:
-    """What was rung up, with the parts that are paid."""
+    """An order that must survive a restart. A register has at most one."""
 
     order: CheckoutOrder
     at_terminal: bool = False
-    """The card terminal was asked for the rest, and whether the card was charged is not known."""
+    """True while a card payment for the rest has an unknown result."""
     is_aborted: bool = False
-    """Nobody has seen yet what is to be handed back."""
+    """True if the order is cancelled, but staff have not yet seen what to hand back."""
 
     def encode(self) -> bytes:
-        """As own.db has it under :data:`SAVED_ORDER_KEY`."""
         fields: list[Value] = [self.at_terminal, self.order.as_value()]
         return encode([*fields, True] if self.is_aborted else fields)
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterState:
-    """Written in the transaction of each TILL entry."""
+    """The result of all TILL entries, stored with each one so that start-up need not scan the log."""
 
     cashier: int = 0
-    """Who sells; 0: nobody signed in."""
+    """The signed-in cashier's number, or 0."""
     is_open: bool = False
-    """Whether the drawer was counted before it, so that cash is taken."""
+    """True once the opening float is counted, so that cash is accepted."""
 
     def encode(self) -> bytes:
-        """As own.db has it under :data:`REGISTER_KEY`."""
         return encode([self.cashier, self.is_open])
 
 
 def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
-    """What own.db says of the register."""
-    kept = dict(rows).get(REGISTER_KEY)
-    match [0, False] if kept is None else decode_array(kept, bytes_max=64):
+    stored = dict(rows).get(REGISTER_KEY)
+    match [0, False] if stored is None else decode_array(stored, bytes_max=64):
         case [int(cashier), bool(is_open)]:
             return RegisterState(cashier, is_open)
         case _:
@@ -60,18 +53,18 @@ def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
 
 
 def split_intent_rows(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes], SavedOrder | None]:
-    """What own.db keeps of taps under way, and the order that is half paid, if there is one."""
-    kept = dict(rows)
-    kept.pop(REGISTER_KEY, None)
-    half = kept.pop(SAVED_ORDER_KEY, None)
-    return list(kept.values()), None if half is None else _decode(half)
+    """Split the table's rows into encoded intents and the saved order, if any."""
+    stored = dict(rows)
+    stored.pop(REGISTER_KEY, None)
+    order = stored.pop(SAVED_ORDER_KEY, None)
+    return list(stored.values()), None if order is None else _decode(order)
 
 
 def _decode(data: bytes) -> SavedOrder:
     match decode_array(data, bytes_max=INTENT_BYTES_MAX):
-        case [bool(at_terminal), rung, *more] if (
-            more in ([], [True]) and (read := decode_checkout_order(rung)) is not None
+        case [bool(at_terminal), value, *aborted] if (
+            aborted in ([], [True]) and (order := decode_checkout_order(value)) is not None
         ):
-            return SavedOrder(read, at_terminal, bool(more))
+            return SavedOrder(order, at_terminal, bool(aborted))
         case _:
             raise StorageError("a half-paid order in this device's store cannot be read: stop selling on it")

@@ -12,7 +12,8 @@ from mesh.core.currency import Currency
 from mesh.shell.devices.device import Device
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.worker import CardTerminalWorker
-from reader.display.panel_parts import Choice
+from reader.payments.handler import PaymentEquipment
+from reader.payments.table import offered_payments
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
 from reader.register.print_queue import PrintQueue
@@ -40,10 +41,9 @@ class Equipment:
     tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Background tasks that the caller must run."""
 
-    def payment_choices(self) -> tuple[Choice, ...]:
+    def payment_choices(self) -> tuple[str, ...]:
         """Return the payment methods to offer besides wristbands. Cash requires an opening drawer count."""
-        cash = (Choice.CASH,) if self.register.drawer.state.is_open else ()
-        return (*cash, Choice.CARD) if self.takes_cards else cash
+        return offered_payments(PaymentEquipment(self.register.drawer.state.is_open, self.takes_cards))
 
 
 async def open_equipment(

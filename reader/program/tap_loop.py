@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 import trio
 
 from mesh.entries.latency_body import Measure
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import NONCE_BYTES
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.messages import message_of
@@ -24,6 +25,7 @@ from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
 from reader.card import BLANK_SLOT, card_id
 from reader.chips.profile import Antenna, ChipIdentity, ChipLost, ChipProfile, ChipRefused, WristbandContext
 from reader.orders.intent import Basket, new_basket, next_basket
+from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
 from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
@@ -135,7 +137,7 @@ class TapLoop:
             case BankCardResult(result=result, request=request):
                 self._checkout.on_terminal_result(result, request)
                 await self._run_effects(None)
-            case events.PayWristband():
+            case Pay(PaymentMethod.WRISTBAND):
                 self._handled_uid = self._paid_uid
                 await self._dispatch(command)
             case RefundOrder(order=order):

@@ -1,0 +1,1 @@
+"""Cash register functions around taps: drawer, receipts, refunds, reissues and deadlines. Start with `commands`."""

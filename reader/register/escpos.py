@@ -1,7 +1,6 @@
-"""A receipt in ESC/POS, the language of receipt printers. Pure.
+"""Encoding of receipts in ESC/POS, the command language of receipt printers.
 
-Names are what somebody typed: no character of theirs reaches the printer as a command. A letter that the printer lacks
-is written with those that it has, or as a question mark.
+User-supplied names cannot inject commands: characters outside the code page are transliterated or become "?".
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ and German have the same codes."""
 _REPLACEMENTS: Final = str.maketrans(
     dict(zip("œŒẞłŁđĐı‘’‚“”„‐–—•", "oe OE SS l L d D i ' ' ' \" \" \" - - - *".split(), strict=True))
 )
-"""What Unicode does not take apart by itself."""
+"""Characters that Unicode normalisation does not decompose."""
 
 _INITIALISE: Final = b"\x1b@"
 _SINGLE_BYTE_MODE: Final = b"\x1c."
-"""Many printers take two accented letters for one Chinese character until they are told."""
+"""Without this, many printers read two accented letters as one Chinese character."""
 _USE_CODE_PAGE: Final = b"\x1bt\x13"
 _BOLD: Final = b"\x1bE\x01"
 _NOT_BOLD: Final = b"\x1bE\x00"
@@ -40,7 +39,7 @@ _OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
 
 
 def encode_receipt(receipt: CustomerReceipt, width: int = 42) -> bytes:
-    """The bytes that print a receipt on paper of so many columns: 42 on wide paper, 32 on narrow."""
+    """Encode a receipt for paper of `width` columns: 42 for wide paper, 32 for narrow."""
     parts = [_INITIALISE, _SINGLE_BYTE_MODE, _USE_CODE_PAGE]
     for row in receipt.rows(width, transliterate):
         text = row.text.encode(_CODE_PAGE) + b"\n"
@@ -49,12 +48,11 @@ def encode_receipt(receipt: CustomerReceipt, width: int = 42) -> bytes:
 
 
 def encode_drawer_kick() -> bytes:
-    """The bytes that open the cash drawer at the printer."""
     return _INITIALISE + _OPEN_DRAWER
 
 
 def transliterate(text: str) -> str:
-    """The same text in characters that the printer has, each of one byte and one column.
+    """Convert text to characters that the printer has, each taking one byte and one column.
 
     >>> spelled("Bœuf à 5 €, Żywiec, 寿司")
     'Boeuf à 5 €, Zywiec, ??'
@@ -66,8 +64,8 @@ def _letter(character: str) -> str:
     if _is_printable(character):
         return character
     parts = unicodedata.normalize("NFKD", character.translate(_REPLACEMENTS))
-    # Accents and joiners take no column: they belong to the letter before them, which is printed without them.
-    letters = [one for one in parts if display_width(one)]
+    # Drop zero-width accents and joiners, and keep the base letter.
+    letters = [part for part in parts if display_width(part)]
     return "".join(letters) if all(map(_is_printable, letters)) else "?"
 
 

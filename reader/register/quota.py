@@ -1,4 +1,4 @@
-"""Stops a reader from selling before other devices would refuse its sales (docs/spec/quota.md)."""
+"""A guard that stops sales before other devices would reject them for exceeding the quota (docs/spec/quota.md)."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ import trio
 
 from mesh.core.kinds import Lane
 from mesh.limits import QUOTA_PAYMENT_SHARE, QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
+from mesh.messages import _
 from mesh.shell.devices.device import Device
 
 POLL_S: Final = 10.0
-NEARLY_USED: Final = (
-    "This reader has used most of its quota for the event, and will stop taking orders when it runs out. "
-    "Avoid restarting it, and ask the office to enrol it again."
+NEARLY_USED: Final = _(
+    "This reader has used most of its quota for the event, and will stop taking orders when it runs out. Avoid "
+    "restarting it, and ask the office to enrol it again."
 )
-USED_UP: Final = (
-    "This reader has used up its quota for the event and takes no more orders. Nothing was charged. "
-    "Serve at another reader, leave this one switched on, and ask the office to enrol it again."
+USED_UP: Final = _(
+    "This reader has used up its quota for the event and takes no more orders. Nothing was charged. Serve at another "
+    "reader, leave this one switched on, and ask the office to enrol it again."
 )
 
 

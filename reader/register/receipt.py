@@ -1,50 +1,29 @@
-"""A guest's receipt: as data, as text for a screen or a printer, and short enough for a QR code. Pure.
+"""The customer's receipt: as data, as fixed-width text, and as compact text for a QR code.
 
-It repeats what the SALE entry says. VAT per rate is the sum of what the lines say, never worked out again: so lines,
-rates and total agree to the cent, here and in the books.
+All figures come from the SALE entry. VAT per rate is summed from the lines and never recomputed, so lines, rates and
+total agree to the cent with each other and with the ledger.
 """
 
 from __future__ import annotations
 
 import unicodedata
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
 from mesh.entries.sale import LineKind, OrderLine, SaleBody
+from mesh.messages import Message, _
+from reader.payments.table import HANDLERS
 
-Say: TypeAlias = Callable[[str], str]
-"""Gives an English text as people here read it (reader/display/translation.py)."""
-WORDS: Final[Mapping[str, str]] = {
-    # Kinds of line, and of tender, by their names: their numbers begin at 0 for both.
-    "GOODS": "Goods",
-    "CUP_OUT": "Cup deposit",
-    "CUP_BACK": "Cup returned",
-    "TIP": "Tip",
-    "WRISTBAND": "Wristband",
-    "CARD": "Card",
-    "CASH": "Cash",
-    "VOUCHER": "Voucher",
-    "GIVEN": "Given free",
-    # Everything else that stands on a receipt.
-    "receipt": "Receipt {number}",
-    "copy": "COPY {number}",
-    "corrects": "Takes back receipt {number}",
-    "corrects some": "Takes back an earlier receipt",
-    "offline": "Sold offline",
-    "each": "{amount} each",
-    "discount": "discount {amount}",
-    "rate": "VAT {rate}",
-    "net": "net {amount}",
-    "total": "TOTAL {currency}",
-    "VAT": "VAT {rate} of {net} net",
-    "all VAT": "All VAT, of {net} net",
-    "lines": "Lines: {count}",
-    "entry": "Entry {entry}",
+Translate: TypeAlias = Callable[[str], str]
+_LINE_LABELS: Final = {
+    LineKind.GOODS: _("Goods"),
+    LineKind.CUP_OUT: _("Cup deposit"),
+    LineKind.CUP_BACK: _("Cup returned"),
+    LineKind.TIP: _("Tip"),
 }
-"""Every word on a receipt."""
 
 QR_TEXT_BYTES_MAX: Final = 400
 """UTF-8 in the QR code: 69 modules a side at error correction L, each 1 mm on a 7-inch display."""
@@ -57,8 +36,6 @@ _LEFT_TO_RIGHT: Final = "\u200e"
 
 @dataclass(frozen=True, slots=True)
 class ReceiptHeading:
-    """What a receipt says besides the sale."""
-
     seller: str
     """The venue's or trader's name."""
     register: str
@@ -66,22 +43,21 @@ class ReceiptHeading:
     sold_at: str
     """Local date and time with seconds."""
     entry_id: bytes
-    """Of the SALE entry."""
+    """The id of the SALE entry."""
     offline: bool = False
-    """Sold without a network."""
     copy: int = 0
     """1 for the first copy that is printed after the original."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReceiptItem:
-    """One line. What is taken back has a negative amount."""
+    """A line of the receipt. Refunded lines have negative amounts."""
 
     name: str
     quantity: int
     unit_minor: int
     discount_minor: int
-    """Of the whole line, never negative."""
+    """The discount on the whole line; never negative."""
     amount_minor: int
     """VAT included."""
     rate: int | None
@@ -100,27 +76,25 @@ class ReceiptVat:
 
 @dataclass(frozen=True, slots=True)
 class ReceiptRow:
-    """One row of text, as wide as the paper at most."""
-
     text: str
     bold: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class CustomerReceipt:
-    """Everything that a guest is told about a sale; texts have no control characters."""
+    """The contents of a receipt. Its texts contain no control characters."""
 
     heading: ReceiptHeading
     number: int
     corrects: int | None
-    """The number of the receipt that this one takes back, 0 where it is not known; None: it takes none back."""
+    """For a refund, the original receipt's number, or 0 if that is unknown. None for a sale."""
     items: tuple[ReceiptItem, ...]
     vat: tuple[ReceiptVat, ...]
     """The highest rate first."""
     tenders: tuple[tuple[str, int], ...]
-    """What was paid by each means, in the minor unit, without the change."""
+    """The label and amount of each payment method used, in minor units and net of change."""
     currency: Currency
-    translate: Say = str
+    translate: Translate = str
 
     @property
     def total_minor(self) -> int:
@@ -129,29 +103,29 @@ class CustomerReceipt:
 
     @property
     def net_minor(self) -> int:
-        """Of the lines that have a rate."""
-        return sum(one.net_minor for one in self.vat)
+        """The net total of the lines that have a VAT rate."""
+        return sum(vat.net_minor for vat in self.vat)
 
     @property
     def vat_minor(self) -> int:
-        return sum(one.vat_minor for one in self.vat)
+        return sum(vat.vat_minor for vat in self.vat)
 
     @property
     def entry(self) -> str:
-        """The first 8 characters of the entry's id: by them the sale is found later."""
+        """A short form of the entry id, by which the sale can be looked up."""
         return self.heading.entry_id.hex()[:8]
 
     def text(self, width: int) -> str:
-        """For paper or a screen of 42 or 32 columns."""
+        """Lay the receipt out in `width` columns, usually 42 or 32."""
         return "\n".join(row.text for row in self.rows(width))
 
-    def rows(self, width: int, spelled: Callable[[str], str] = str) -> list[ReceiptRow]:
-        """The same row by row. `spelled` writes a text with the letters that a printer has, before it is laid out."""
+    def rows(self, width: int, transliterate: Callable[[str], str] = str) -> list[ReceiptRow]:
+        """Lay the receipt out as rows. `transliterate` is applied first, because it may change a text's width."""
         rows: list[ReceiptRow] = []
 
         def add(text: str, amount_minor: int | None = None, *, bold: bool = False) -> None:
             amount = "" if amount_minor is None else self._amount(amount_minor)
-            rows.extend(ReceiptRow(row, bold) for row in _wrap(spelled(text), amount, width))
+            rows.extend(ReceiptRow(row, bold) for row in _wrap(transliterate(text), amount, width))
 
         line = ReceiptRow("-" * width)
         heading = self.heading
@@ -169,25 +143,25 @@ class CustomerReceipt:
         rows.append(line)
         for name, paid_minor in self.tenders:
             add(name, paid_minor)
-        for text in self._ending():
+        for text in self._footer():
             add(text)
         return rows
 
     def qr_text(self) -> str:
-        """The whole receipt for a QR code: a phone shows it without any network.
+        """Return the receipt as text for a QR code, which a phone can show offline.
 
-        Where it would take more than `QR_TEXT_BYTES_MAX`, the lines are only counted.
+        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines.
         """
-        heading, titles, ending = self.heading, self._titles(), self._ending()
+        heading, titles, footer = self.heading, self._titles(), self._footer()
         total = f"{self._total()} {self._amount(self.total_minor)}"
         vat = [f"{text}: {self._amount(vat_minor)}" for text, vat_minor in self._vat()]
         tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self.tenders]
         items = map(self._qr_item, self.items)
-        whole = [heading.seller, heading.register, heading.sold_at, *titles, *items, total, *vat, *tenders, *ending]
-        where = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
-        summary = [*where, *titles, self._said("lines", count=len(self.items)), total]
-        # With the few rates that a country has the summary fits; with only their sum it always does.
-        choices = whole, [*summary, *vat, *ending], [*summary, *vat[-1:], *ending]
+        whole = [heading.seller, heading.register, heading.sold_at, *titles, *items, total, *vat, *tenders, *footer]
+        origin = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
+        summary = [*origin, *titles, self._render(_("Lines: {count}"), count=len(self.items)), total]
+        # The summary fits with a realistic number of VAT rates, and always with their sum alone.
+        choices = whole, [*summary, *vat, *footer], [*summary, *vat[-1:], *footer]
         texts = ("\n".join(filter(None, rows)) for rows in choices)
         return next(text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX)
 
@@ -197,38 +171,41 @@ class CustomerReceipt:
         return f"{text} ({details})" if details else text
 
     def _titles(self) -> list[str]:
-        titles = [self._said("receipt", number=self.number)]
+        titles = [self._render(_("Receipt {number}"), number=self.number)]
         if self.heading.copy:
-            titles.append(self._said("copy", number=self.heading.copy))
+            titles.append(self._render(_("COPY {number}"), number=self.heading.copy))
         if self.corrects is not None:
-            titles.append(self._said("corrects" if self.corrects else "corrects some", number=self.corrects))
+            title = _("Takes back receipt {number}") if self.corrects else _("Takes back an earlier receipt")
+            titles.append(self._render(title, number=self.corrects))
         return titles
 
     def _details(self, item: ReceiptItem, *, net: bool = True) -> Iterator[str]:
         if item.quantity != 1 or item.discount_minor:
-            yield self._said("each", amount=self._amount(item.unit_minor))
+            yield self._render(_("{amount} each"), amount=self._amount(item.unit_minor))
         if item.discount_minor:
-            yield self._said("discount", amount=self._amount(item.discount_minor))
+            yield self._render(_("discount {amount}"), amount=self._amount(item.discount_minor))
         if item.rate is not None:
-            yield self._said("rate", rate=_percent(item.rate))
+            yield self._render(_("VAT {rate}"), rate=_percent(item.rate))
         if net and item.net_minor is not None:
-            yield self._said("net", amount=self._amount(item.net_minor))
+            yield self._render(_("net {amount}"), amount=self._amount(item.net_minor))
 
     def _total(self) -> str:
-        return self._said("total", currency=self.currency.code)
+        return self._render(_("TOTAL {currency}"), currency=self.currency.code)
 
     def _vat(self) -> Iterator[tuple[str, int]]:
         """A line for each rate, and their sum where there are several."""
-        for one in self.vat:
-            yield self._said("VAT", rate=_percent(one.rate), net=self._amount(one.net_minor)), one.vat_minor
+        for vat in self.vat:
+            label = self._render(_("VAT {rate} of {net} net"), rate=_percent(vat.rate), net=self._amount(vat.net_minor))
+            yield label, vat.vat_minor
         if len(self.vat) > 1:
-            yield self._said("all VAT", net=self._amount(self.net_minor)), self.vat_minor
+            yield self._render(_("All VAT, of {net} net"), net=self._amount(self.net_minor)), self.vat_minor
 
-    def _ending(self) -> list[str]:
-        return [*([self._said("offline")] if self.heading.offline else []), self._said("entry", entry=self.entry)]
+    def _footer(self) -> list[str]:
+        offline = [self._render(_("Sold offline"))] if self.heading.offline else []
+        return [*offline, self._render(_("Entry {entry}"), entry=self.entry)]
 
-    def _said(self, word: str, **values: str | int) -> str:
-        return self.translate(WORDS[word].format(**values))
+    def _render(self, template: Message, **values: str | int) -> str:
+        return self.translate(template.format(**values))
 
     def _amount(self, amount_minor: int) -> str:
         return self.currency.format(amount_minor).removeprefix(f"{self.currency.code} ")
@@ -240,16 +217,15 @@ def build_receipt(
     name_of: Callable[[OrderLine], str],
     currency: Currency,
     corrects: int = 0,
-    say: Say = str,
+    translate: Translate = str,
 ) -> CustomerReceipt:
-    """The receipt of a sale.
+    """Build the receipt of a sale.
 
-    `name_of` gives a line's name in the price list that it was sold by, or nothing. `corrects` is the number of the
-    receipt that this sale takes back, where the caller knows it. `say` translates.
+    `name_of` returns a line's product name, or an empty string. `corrects` is the refunded receipt's number, if known.
     """
     items = tuple(
         ReceiptItem(
-            _name(line, _one_line(name_of(line)), say),
+            _name(line, _one_line(name_of(line)), translate),
             line.quantity,
             line.unit_minor,
             line.discount_minor,
@@ -261,33 +237,35 @@ def build_receipt(
     )
     tenders: defaultdict[str, int] = defaultdict(int)
     for tender in sale.tenders:
-        tenders[say(WORDS[tender.kind.name])] += tender.amount_minor
+        tenders[translate(HANDLERS[tender.kind].label)] += tender.amount_minor
     heading = replace(
         heading,
         seller=_one_line(heading.seller),
         register=_one_line(heading.register),
         sold_at=_one_line(heading.sold_at),
     )
-    taken_back = corrects if sale.about else None
+    original = corrects if sale.about else None
     return CustomerReceipt(
-        heading, sale.number, taken_back, items, _vat_of(items), tuple(tenders.items()), currency, say
+        heading, sale.number, original, items, _vat_of(items), tuple(tenders.items()), currency, translate
     )
 
 
 def display_width(text: str) -> int:
-    """How many columns a text takes: East Asian characters and emoji two, accents and joiners none."""
+    """Count columns: two for East Asian characters and emoji, none for accents and joiners."""
     return sum(
-        0 if unicodedata.category(one) in {"Mn", "Me", "Cf"} else 1 + (unicodedata.east_asian_width(one) in {"W", "F"})
-        for one in text
+        0
+        if unicodedata.category(char) in {"Mn", "Me", "Cf"}
+        else 1 + (unicodedata.east_asian_width(char) in {"W", "F"})
+        for char in text
     )
 
 
-def _name(line: OrderLine, name: str, say: Say) -> str:
-    """Goods are called by their name; a cup also says which way it goes."""
-    word = say(WORDS[line.kind.name])
+def _name(line: OrderLine, name: str, translate: Translate) -> str:
+    """Name a line: goods by their product name, deposits also by their direction."""
+    label = translate(_LINE_LABELS[line.kind])
     if not name:
-        return word
-    return name if line.kind is LineKind.GOODS else f"{word}: {name}"
+        return label
+    return name if line.kind is LineKind.GOODS else f"{label}: {name}"
 
 
 def _vat_of(items: tuple[ReceiptItem, ...]) -> tuple[ReceiptVat, ...]:
@@ -300,7 +278,7 @@ def _vat_of(items: tuple[ReceiptItem, ...]) -> tuple[ReceiptVat, ...]:
 
 
 def _percent(rate: int) -> str:
-    """A rate for people.
+    """Format hundredths of a percent.
 
     >>> _percent(550)
     '5.5%'
@@ -309,14 +287,14 @@ def _percent(rate: int) -> str:
 
 
 def _one_line(text: str) -> str:
-    """The text on one line; a character that could change what stands around it is shown as unknown."""
-    return "".join(one if one.isprintable() or one in _JOINERS else "\ufffd" for one in " ".join(text.split()))
+    """Collapse whitespace and replace control characters, which could alter the surrounding text."""
+    return "".join(char if char.isprintable() or char in _JOINERS else "\ufffd" for char in " ".join(text.split()))
 
 
 def _end_right_to_left(name: str) -> str:
-    """A name before an amount. After Arabic or Hebrew a screen would show the amount's digits and sign out of order."""
-    from_the_right = any(unicodedata.bidirectional(one) in {"R", "AL"} for one in name)
-    return name + _LEFT_TO_RIGHT if from_the_right else name
+    """Append a left-to-right mark to Arabic or Hebrew, so that a following amount is not reordered."""
+    is_right_to_left = any(unicodedata.bidirectional(char) in {"R", "AL"} for char in name)
+    return name + _LEFT_TO_RIGHT if is_right_to_left else name
 
 
 def _truncate(text: str, bytes_max: int) -> str:
@@ -324,7 +302,7 @@ def _truncate(text: str, bytes_max: int) -> str:
 
 
 def _wrap(text: str, amount: str, width: int) -> list[str]:
-    """The text on as many rows as it needs, and the amount at the right end of the last one."""
+    """Word-wrap the text, and right-align the amount on its last row."""
     room = width - len(amount) - 1 if amount else width
     rows = [""]
     for word in text.split():

@@ -1,21 +1,17 @@
-"""How old a register's oldest unsent sale is, whatever its clock shows. Pure.
+"""The age of a register's oldest unsent sale, measured so that a wrong wall clock cannot close a bar.
 
-Unsent is a sale with a receipt number above that of the newest fiscal mark. Its age decides whether a bar is closed.
-The time of day, which anybody can set, never decides that alone:
+A sale is unsent if its receipt number is above that of the newest fiscal acknowledgement.
 
-1. While the machine is on, time is counted by a clock that nobody can set. It goes on while the machine sleeps and
-   while its program is stopped. So setting the time of day, forwards or backwards, changes no age.
-2. How long the machine was off only the time of day can say: from when it was noted last to when the machine started.
-   Of all that it has said since this start the least counts, and never less than nothing. So a clock that is put
-   forward after the start adds nothing, and one that is put back takes away what it had added.
-3. A clock that was behind before the machine went off is found out where somebody else had signed a later time. Then
-   the time off is counted from that later time.
-4. What remains is a clock that was wrong when the machine went off and right when it came back, with nobody to compare
-   it with. No program can tell that from a machine that was off for long. People can:
-   :meth:`UnsentSales.clock_was_wrong`.
-5. Without an unsent sale there is no age, however long the machine was off.
+1. While the machine is on, age follows the boot clock, which cannot be set and keeps running during suspend and
+   while the reader is stopped.
+2. Downtime can only come from the wall clock: from the last saved time to the boot. The smallest non-negative
+   estimate since the boot is used, so setting the clock forward adds nothing and setting it back undoes an error.
+3. If another device had signed a later time before the shutdown, downtime is measured from that time instead.
+4. A clock that was slow at shutdown and right at boot, with no peer to compare, looks like a long downtime. Only
+   staff can tell the difference: :meth:`UnsentSales.clock_was_wrong`.
+5. Without an unsent sale there is no age, however long the downtime.
 
-Sales within :data:`GROUP_MS` count as old as the first of them.
+Sales within :data:`GROUP_MS` of each other share the age of the first.
 """
 
 from __future__ import annotations
@@ -33,54 +29,49 @@ _VERSION: Final = 1
 
 
 class BadUnsentSales(PeerError):
-    """The bytes are not what :meth:`UnsentSales.encode` gave."""
+    """The saved state cannot be decoded."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClockReading:
-    """What a machine's clocks show at one moment."""
-
     boot_id: str
-    """Names this start of the machine."""
     uptime_ms: int
-    """How long it has been on since."""
     wall_ms: int
-    """The time of day, since 1970: anybody can set it."""
+    """Unix time, which may be wrong."""
 
 
 @dataclass(frozen=True, slots=True)
 class SaleGroup:
     receipt: int
-    """The last one of these sales."""
+    """The group's highest receipt number."""
     counted_ms: int
-    """When the first of them was made, by :attr:`UnsentSales.counted_ms`."""
+    """The value of :attr:`UnsentSales.counted_ms` at the group's first sale."""
     off_ms: int = 0
-    """How long the machine was off since, before its last start."""
+    """Downtime since then, excluding the most recent one."""
 
 
 @dataclass(slots=True)
 class UnsentSales:
-    """The unsent sales of one register. Tell it the clocks with :meth:`advance` before you ask."""
+    """The unsent sales of one register. Call :meth:`advance` before reading an age."""
 
     last_reading: ClockReading
     receipt: int
-    """The last sale that was counted. Those before the first one have no age: nobody had begun to count."""
+    """The latest tracked receipt number. Sales from before tracking began have no age."""
     counted_ms: int = 0
-    """Time that this machine was on, since the beginning."""
+    """Total uptime since tracking began."""
     started_ms: int = 0
-    """The same at this start of the machine."""
+    """The value of `counted_ms` at the current boot."""
     shutdown_ms: int | None = None
-    """The time of day when the machine went off last, as far as it was noted."""
+    """The last wall-clock time that was saved before the current boot."""
     last_off_ms: int = 0
-    """How long it was off then: see rule 2."""
+    """The most recent downtime (rule 2)."""
     groups: deque[SaleGroup] = field(default_factory=deque)
 
     def advance(self, now: ClockReading) -> None:
-        """Time passes."""
         if now.boot_id == self.last_reading.boot_id:
             self.counted_ms += max(0, now.uptime_ms - self.last_reading.uptime_ms)
         else:
-            self.groups = deque(replace(one, off_ms=self._off_of(one)) for one in self.groups)
+            self.groups = deque(replace(group, off_ms=self._downtime_of(group)) for group in self.groups)
             self.started_ms, self.shutdown_ms = self.counted_ms, self.last_reading.wall_ms
             self.last_off_ms = max(0, now.wall_ms - now.uptime_ms - self.shutdown_ms)
             self.counted_ms += now.uptime_ms
@@ -89,7 +80,7 @@ class UnsentSales:
         self.last_reading = now
 
     def on_sold(self, receipt: int) -> None:
-        """Sales up to this receipt number were made by now."""
+        """Track the sales up to this receipt number."""
         if receipt <= self.receipt:
             return
         self.receipt = receipt
@@ -103,55 +94,53 @@ class UnsentSales:
             self.groups.append(SaleGroup(receipt, self.counted_ms))
 
     def on_acknowledged(self, receipt: int) -> bool:
-        """The fiscal API has every sale up to this receipt number; True where that is news."""
+        """Drop the groups up to this receipt number. Return True if there were any."""
         before = len(self.groups)
         while self.groups and self.groups[0].receipt <= receipt:
             self.groups.popleft()
         return len(self.groups) != before
 
     def clock_was_wrong(self) -> bool:
-        """Staff says so: no time off counts. True where some did."""
-        did_count = self.off_ms > 0
-        self.groups = deque(replace(one, off_ms=0) for one in self.groups)
+        """Discard all downtime. Return True if there was any."""
+        had_downtime = self.off_ms > 0
+        self.groups = deque(replace(group, off_ms=0) for group in self.groups)
         self.last_off_ms = 0
-        return did_count
+        return had_downtime
 
     @property
     def age_ms(self) -> int | None:
-        """Of the oldest unsent sale; None where there is none."""
+        """The age of the oldest unsent sale, or None."""
         return self.counted_ms - self.groups[0].counted_ms + self.off_ms if self.groups else None
 
     @property
     def off_ms(self) -> int:
-        """The part of the age for which the machine was off, as its clock has it."""
-        return self._off_of(self.groups[0]) if self.groups else 0
+        """The part of the age that is downtime."""
+        return self._downtime_of(self.groups[0]) if self.groups else 0
 
-    def _off_of(self, group: SaleGroup) -> int:
+    def _downtime_of(self, group: SaleGroup) -> int:
         return group.off_ms + (self.last_off_ms if group.counted_ms <= self.started_ms else 0)
 
-    # -- On the disk -----------------------------------------------------------------------------------------------
-
     def encode(self, heard_ms: int = 0) -> bytes:
-        """For the disk. `heard_ms` is the latest time that somebody else has signed: see rule 3."""
-        seen = self.last_reading
-        groups: list[Value] = [[one.receipt, one.counted_ms, one.off_ms] for one in self.groups]
-        clock: list[Value] = [seen.boot_id, seen.uptime_ms, max(seen.wall_ms, heard_ms)]
+        """Encode the state. `heard_ms` is the latest time signed by another device (rule 3)."""
+        reading = self.last_reading
+        groups: list[Value] = [[group.receipt, group.counted_ms, group.off_ms] for group in self.groups]
+        clock: list[Value] = [reading.boot_id, reading.uptime_ms, max(reading.wall_ms, heard_ms)]
         counted: list[Value] = [self.counted_ms, self.started_ms, self.shutdown_ms, self.last_off_ms]
         return encode([_VERSION, self.receipt, clock, counted, groups])
 
 
 def decode_unsent_sales(data: bytes) -> UnsentSales:
-    """What :meth:`UnsentSales.encode` gave, or a `PeerError`."""
+    """Invert :meth:`UnsentSales.encode`, or raise a `PeerError`."""
     match decode_array(data, bytes_max=UNSENT_BYTES_MAX):
         case [
             1,
             int(receipt),
-            [str(start), int(on_ms), int(day_ms)],
-            [int(counted), int(started), int() | None as left, int(off)],
+            [str(boot_id), int(uptime_ms), int(wall_ms)],
+            [int(counted), int(started), int() | None as shutdown, int(off)],
             list(groups),
         ]:
-            clock = ClockReading(start, on_ms, day_ms)
-            return UnsentSales(clock, receipt, counted, started, left, off, deque(map(_group, groups)))
+            clock = ClockReading(boot_id, uptime_ms, wall_ms)
+            return UnsentSales(clock, receipt, counted, started, shutdown, off, deque(map(_group, groups)))
         case _:
             raise BadUnsentSales("the ages of unsent sales cannot be read")
 

@@ -1,1 +1,1 @@
-"""What staff and attendee see and hear: on standard output, on a page of this machine's browser, on a terminal."""
+"""Staff input and reader output: console, web page and terminal view. Start with `live` and `staff_input`."""

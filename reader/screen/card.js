@@ -1,39 +1,39 @@
-// The card: this guest's amount, verdict, and the buttons about them. It can be read from both sides of a counter.
+// The card: the current guest's amount, result and buttons, readable from both sides of a counter.
 import { TEXTS } from "./texts.js";
 
-export const one = (selector) => document.querySelector(selector);
-export const all = (selector) => [...document.querySelectorAll(selector)];
-export const make = (name, data = {}, ...inside) => {
+export const query = (selector) => document.querySelector(selector);
+export const queryAll = (selector) => [...document.querySelectorAll(selector)];
+export const createElement = (name, data = {}, ...children) => {
   const { dataset = {}, ...rest } = data, element = Object.assign(document.createElement(name), rest);
   Object.assign(element.dataset, dataset);
-  element.append(...inside);
+  element.append(...children);
   return element;
 };
-export const put = (element, text) => { if (element.textContent !== text) element.textContent = text; };
+export const setText = (element, text) => { if (element.textContent !== text) element.textContent = text; };
 
-// How wide a text is, in em: asked of the font, not of the page, so nothing is laid out for it.
-const pen = document.createElement("canvas").getContext("2d"), widths = new Map();
+// Text width in em, measured on a canvas so that it forces no layout.
+const canvas = document.createElement("canvas").getContext("2d"), widths = new Map();
 export function em(text) {
-  if (!pen.font.includes("100px")) {
-    pen.font = `700 100px ${getComputedStyle(document.body).fontFamily}`;
-    pen.fontStretch = "condensed";
+  if (!canvas.font.includes("100px")) {
+    canvas.font = `700 100px ${getComputedStyle(document.body).fontFamily}`;
+    canvas.fontStretch = "condensed";
   }
-  if (!widths.has(text)) widths.set(text, pen.measureText(text).width / 100);
+  if (!widths.has(text)) widths.set(text, canvas.measureText(text).width / 100);
   return widths.get(text);
 }
 
-const LONG = 90, SHORT = 40; // Letters: a reason, and what staff reads at a glance.
-// An amount stays on one line; so does a product with how many, and with its size: 2 Beer 0.4.
-const together = (text) => text
+const LONG = 90, SHORT = 40; // Character counts: a long explanation, and an instruction read at a glance.
+// Non-breaking spaces keep "EUR 6.50" and "2 Beer 0.4" on one line.
+const keepTogether = (text) => text
   .replace(/\b([A-Z]{3}) (?=-?\d)/g, "$1\u00a0")
-  .replace(/(^|Serve |, )(\d+) (?=\p{L})/gu, "$1$2\u00a0")
+  .replace(/(^| )(\d+) (?=\p{L})/gu, "$1$2\u00a0")
   .replace(/(\p{L}) (?=\d+[.,]\d+\b)/gu, "$1\u00a0");
 
-// `face` says what stands there: light, word, sum, guest, staff; then `lines` of an order that is typed, `table` of a
-// wristband's last payments, `qr`, `part` of an order that is paid in parts; `actions` are [text, what, is lit].
+// Draw the card. `lines` is the order being entered, `table` a mini statement, `part` the [paid, total] of a split
+// payment, and `actions` the buttons as [label, action, isHighlighted].
 export function showCard(face) {
   const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = [], lines, table = [], qr = "", part, number = "" } = face;
-  const faces = one(".faces");
+  const faces = query(".faces");
   faces.dataset.light = light;
   faces.classList.toggle("verdict", light !== "plain");
   faces.classList.toggle("rings", !!lines);
@@ -43,50 +43,50 @@ export function showCard(face) {
   faces.classList.toggle("parts", !!part);
   faces.style.setProperty("--word", em(word));
   faces.style.setProperty("--sum", Math.max(em("0.00"), em(sum)));
-  for (const use of all(".card use")) if (light !== "plain") use.setAttribute("href", `#${light}`);
-  // A new element each time: the browser says of that one when it was painted.
-  const seen = make("span", { textContent: word });
-  seen.setAttribute("elementtiming", number);
-  one(".guest .word span").replaceWith(seen);
-  put(one(".staff .word span"), word);
-  for (const element of all(".card .sum")) put(element, sum);
-  for (const element of all(".word small")) element.hidden = !sum;
-  for (const [who, said] of [["guest", guest], ["staff", staff]]) {
-    const say = one(`.${who} .say`);
-    put(say, together(said));
-    say.style.setProperty("--fit", 1 / Math.sqrt(said.length + 1));
+  for (const use of queryAll(".card use")) if (light !== "plain") use.setAttribute("href", `#${light}`);
+  // Element Timing reports only an element's first paint, so create a new one each time.
+  const title = createElement("span", { textContent: word });
+  title.setAttribute("elementtiming", number);
+  query(".guest .word span").replaceWith(title);
+  setText(query(".staff .word span"), word);
+  for (const element of queryAll(".card .sum")) setText(element, sum);
+  for (const element of queryAll(".word small")) element.hidden = !sum;
+  for (const [who, content] of [["guest", guest], ["staff", staff]]) {
+    const paragraph = query(`.${who} .say`);
+    setText(paragraph, keepTogether(content));
+    paragraph.style.setProperty("--fit", 1 / Math.sqrt(content.length + 1));
   }
-  one(".staff .say").classList.toggle("do", light !== "plain" && (light === "green" || staff.length < SHORT));
-  one(".card .money").hidden = !part;
-  if (part) all(".money span").forEach((element, n) => element.style.setProperty("--part", n ? part[1] - part[0] : part[0]));
-  one(".order").hidden = !lines;
+  query(".staff .say").classList.toggle("do", light !== "plain" && (light === "green" || staff.length < SHORT));
+  query(".card .money").hidden = !part;
+  if (part) queryAll(".money span").forEach((element, n) => element.style.setProperty("--part", n ? part[1] - part[0] : part[0]));
+  query(".order").hidden = !lines;
   if (lines) showOrder(lines);
-  one(".card table").hidden = !table.length;
-  if (table.length) one(".card table").replaceChildren(...tableRows(table));
-  one(".qr").hidden = !qr;
-  if (qr) one(".qr").innerHTML = qr; // Drawn by the reader (mesh/web/qr.py): a path and nothing else.
-  one(".card .actions").replaceChildren(...actions.map(([text, what, lit]) =>
-    make("button", { type: "button", textContent: text, className: lit ? "lit" : "", dataset: { act: what } })));
+  query(".card table").hidden = !table.length;
+  if (table.length) query(".card table").replaceChildren(...tableRows(table));
+  query(".qr").hidden = !qr;
+  if (qr) query(".qr").innerHTML = qr; // Trusted SVG from mesh/web/qr.py.
+  query(".card .actions").replaceChildren(...actions.map(([text, action, lit]) =>
+    createElement("button", { type: "button", textContent: text, className: lit ? "lit" : "", dataset: { act: action } })));
 }
 
-// What was touched last is to be seen, however long the order is.
-let typed = [];
+// Scroll the most recently changed line into view.
+let shownLines = [];
 function showOrder(lines) {
-  const said = lines.map(([many, name]) => `${many} ${name}`), changed = said.findIndex((text) => !typed.includes(text));
+  const content = lines.map(([quantity, name]) => `${quantity} ${name}`), changed = content.findIndex((text) => !shownLines.includes(text));
   const rows = lines.map(row);
-  one(".order").replaceChildren(...rows);
+  query(".order").replaceChildren(...rows);
   if (changed >= 0 && lines.length > 3) rows[changed].scrollIntoView({ block: "nearest" });
-  typed = said;
+  shownLines = content;
 }
 
-function row([many, name, amount, less]) {
-  const cells = [make("b", { textContent: many }), make("span", { textContent: name }), amount];
-  if (less) cells.push(make("button", { type: "button", textContent: "−", ariaLabel: TEXTS.oneLess, dataset: { less } }));
-  return make("li", { className: less ? "" : "by" }, ...cells);
+function row([quantity, name, amount, less]) {
+  const cells = [createElement("b", { textContent: quantity }), createElement("span", { textContent: name }), amount];
+  if (less) cells.push(createElement("button", { type: "button", textContent: "−", ariaLabel: TEXTS.oneLess, dataset: { less } }));
+  return createElement("li", { className: less ? "" : "by" }, ...cells);
 }
 
 function tableRows(rows) {
   const { time, where, left } = TEXTS.balance, hasTime = rows.some(([when]) => when);
-  const cells = (name, texts) => make("tr", {}, ...texts.slice(hasTime ? 0 : 1).map((text) => make(name, { textContent: text })));
+  const cells = (name, texts) => createElement("tr", {}, ...texts.slice(hasTime ? 0 : 1).map((text) => createElement(name, { textContent: text })));
   return [cells("th", [time, where, "", left]), ...rows.map((texts) => cells("td", texts))];
 }

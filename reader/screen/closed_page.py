@@ -1,7 +1,7 @@
-"""What a bar sees of a reader whose store fails: that it is closed, why, and what that means for the money.
+"""The CLOSED page that a reader serves after a storage failure.
 
-The program still ends, with the same error and exit code, and whoever started it starts it again: a start is the check.
-This only puts the reason where people look, for as long as the disk takes no write.
+The process still exits with the original error, and its supervisor restarts it, which rechecks the store. This module
+delays the exit, so that staff can read the reason, until the disk accepts writes again.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import trio
 
 from mesh.commands.output import most_severe_error
 from mesh.errors import StorageError
+from mesh.messages import _, sentences
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.display.translation import ENGLISH, Translator
@@ -28,20 +29,18 @@ from reader.tap.phases import Idle
 from reader.tap.venue_views import NO_CURRENCY
 
 READ_S: Final = 20.0
-"""For a reason that a working disk does not take away: a damaged store. Somebody must be able to read it."""
+"""Minimum display time for a failure at start-up, such as a damaged store on a working disk."""
 POLL_S: Final = 1.0
 PROBE_BYTES: Final = 1024 * 1024
-ELSEWHERE: Final = "Serve at another reader: this one cannot save what it sells, and what was paid before is safe."
-UNFINISHED: Final = (
-    " If the last order here was not green, do not serve it: what it may have taken off the wristband is given back "
+ELSEWHERE: Final = _("Serve at another reader: this one cannot save what it sells, and what was paid before is safe.")
+UNFINISHED: Final = _(
+    "If the last order here was not green, do not serve it: what it may have taken off the wristband is given back "
     "when this reader works again and the order is cancelled."
 )
 
 
 @dataclass(slots=True)
 class SellingProgress:
-    """Whether the reader had begun to sell."""
-
     has_started: bool = False
 
 
@@ -49,30 +48,30 @@ class SellingProgress:
 def show_storage_failures(
     directory: Path, page_port: int | None, output: Output, texts: Translator = ENGLISH
 ) -> Iterator[SellingProgress]:
-    """Around a program that sells: where its store fails, the reader's page says so before the error goes on."""
-    doors = SellingProgress()
+    """Show a `StorageError` from the body on the reader's page, then re-raise it."""
+    progress = SellingProgress()
     try:
-        yield doors
+        yield progress
     except* StorageError as failures:
         if page_port is not None:
-            trio.run(show_closed, directory, page_port, str(most_severe_error(failures)), doors, output, texts)
+            trio.run(show_closed, directory, page_port, str(most_severe_error(failures)), progress, output, texts)
         raise
 
 
 async def show_closed(
-    directory: Path, port: int, failure: str, doors: SellingProgress, output: Output, texts: Translator = ENGLISH
+    directory: Path, port: int, failure: str, progress: SellingProgress, output: Output, texts: Translator = ENGLISH
 ) -> None:
-    """Serve the reader's page with nothing but the reason on it, until a start has a chance."""
-    why = f"{ELSEWHERE}{UNFINISHED if doors.has_started else ''} {failure}."
+    """Serve the CLOSED page until a restart could succeed."""
+    reason = sentences(ELSEWHERE, UNFINISHED if progress.has_started else "", f"{failure}.")
     live = LiveScreen(
-        lambda: TapState(Idle(), ()), lambda: NO_CURRENCY, tuple, SYSTEM_RUNTIME.monotonic_us, obstacle=lambda: why
+        lambda: TapState(Idle(), ()), lambda: NO_CURRENCY, tuple, SYSTEM_RUNTIME.monotonic_us, obstacle=lambda: reason
     )
-    place = await open_loopback_endpoint(directory, port)
-    output.emit("closed", f"CLOSED  {why}", reason=why, address=place.address, port=place.port)
+    endpoint = await open_loopback_endpoint(directory, port)
+    output.emit("closed", f"CLOSED  {reason}", reason=reason, address=endpoint.address, port=endpoint.port)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(PageServer(live, live.show_rejection, place, texts=texts).run)
-        # After a failure in mid-tap a start says more than any reason: what became of the order.
-        await trio.sleep(0 if doors.has_started else READ_S)
+        nursery.start_soon(PageServer(live, live.show_rejection, endpoint, texts=texts).run)
+        # After a failure while selling, restart promptly: the restart shows what became of the order.
+        await trio.sleep(0 if progress.has_started else READ_S)
         while True:
             if await trio.to_thread.run_sync(is_writable, directory):
                 break
@@ -81,7 +80,7 @@ async def show_closed(
 
 
 def is_writable(directory: Path) -> bool:
-    """Whether the disk keeps a megabyte that is written for it."""
+    """Return True if a test file can be written and synced."""
     try:
         with tempfile.TemporaryFile(dir=directory) as file:
             file.write(bytes(PROBE_BYTES))

@@ -1,30 +1,33 @@
-"""What staff type, or touch on the page, as commands. Pure. Words in any letter case, amounts as people write them."""
+"""Parser for the order and payment commands that staff type, or that the page sends for a button."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import Final
 
 from mesh.core.currency import Currency, half_width
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
+from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.register.voucher_number import is_voucher_number, strip_separators
 from reader.display.panel_parts import Choice, command_examples
 from reader.orders.pricing import parse_order
+from reader.payments.handler import Pay
+from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
 from reader.tap import events
 from reader.tap.commands import Command, NewOrder, VoidLastSale
 from reader.tap.venue_views import NO_CURRENCY
 
 
 def normalise_command(line: str) -> str:
-    """One line as every command is written: small ASCII letters, and one space between words."""
+    """Convert to half-width lower case, with single spaces between words."""
     return " ".join(half_width(line).lower().split())
 
 
-def help_rows(sells: Collection[Choice]) -> list[str]:
-    """The answer to `help` where this may be sold: what is typed all night, what a till does now and then, the rest."""
-    usual, rare = command_examples(sells)
+def help_rows(choices: Collection[Choice]) -> list[str]:
+    """Return the rows of `help`: common commands, occasional till commands, and the rest."""
+    usual, rare = command_examples(choices)
     return [", ".join(row) for row in ([*usual, "cancel", "void"], rare, ["status", "quit"]) if row]
 
 
@@ -39,10 +42,7 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
     "served": events.Served(),
     "not-served": events.NotServed(),
     "not served": events.NotServed(),
-    "cash": events.PayCash(),
-    "card": events.PayCard(),
-    "wristband": events.PayWristband(),
-    "voucher": events.PayVoucher(),
+    **{command: Pay(handler.method) for command, handler in HANDLERS_BY_COMMAND.items()},
     "charged": events.CardCharged(),
     "not-charged": events.CardNotCharged(),
     "not charged": events.CardNotCharged(),
@@ -50,38 +50,35 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
 
 
 def parse_command(line: str, currency: Currency, prices: CatalogueView | None = None, minute: int = 0) -> Command:
-    """One line as typed, at this minute of the day; raises `LocalError` where it cannot be meant."""
-    said = normalise_command(line)
-    if said in _FIXED_COMMANDS:
-        return _FIXED_COMMANDS[said]
-    match said.split():
+    """Parse a line entered at this minute of the day. Raise `LocalError` if it is invalid."""
+    normalised = normalise_command(line)
+    if normalised in _FIXED_COMMANDS:
+        return _FIXED_COMMANDS[normalised]
+    match normalised.split():
         case ["order", *words] if prices is not None:
             products = parse_order(" ".join(words), prices, currency, minute)
             return NewOrder(Operation.SALE, products.total_minor, products=products)
         case ["sale" | "refund" as word, *amount]:
-            return NewOrder(Operation[word.upper()], _amount(amount, currency))
+            return NewOrder(Operation[word.upper()], _parse_amount(amount, currency))
         case ["topup" | "top-up", *amount] | ["top", "up", *amount]:
-            return NewOrder(Operation.TOP_UP, _amount(amount, currency))
+            return NewOrder(Operation.TOP_UP, _parse_amount(amount, currency))
         case ["issue", *amount]:
-            return NewOrder(Operation.ISSUE, _amount(amount, currency, or_nothing=True))
-        case ["cash", *amount]:
-            return events.PayCash(_amount(amount, currency))
-        case ["voucher", *number]:
-            return events.PayVoucher(strip_separators("".join(number)))
-        case _ if is_voucher_number(strip_separators(said)):
-            return events.PayVoucher(strip_separators(said))  # A scanner types the number, and no word before it.
-        case ["part", *amount]:
-            return events.PayWristband(_amount(amount, currency))
-        case _:
-            raise LocalError(f"unknown command {line!r}: there are sale 6.50, cancel, void and help")
+            return NewOrder(Operation.ISSUE, _parse_amount(amount, currency, allow_zero=True))
+        case words:
+            for handler in HANDLERS.values():
+                if (payment := handler.parse(words, partial(_parse_amount, currency=currency))) is not None:
+                    return payment
+            raise LocalError(
+                _("unknown command {line}: there are sale 6.50, cancel, void and help").format(line=repr(line))
+            )
 
 
-def _amount(typed: list[str], currency: Currency, *, or_nothing: bool = False) -> int:
+def _parse_amount(typed: list[str], currency: Currency, *, allow_zero: bool = False) -> int:
     if currency is NO_CURRENCY:
-        raise LocalError("this device has no venue document yet: let it meet another device first")
+        raise LocalError(_("this device has no venue document yet: connect it to another device first"))
     if not typed:
-        raise LocalError(f"type the amount too, like {currency.format(1250)[4:]}")
+        raise LocalError(_("type the amount too, like {example}").format(example=currency.format(1250)[4:]))
     amount = currency.parse(" ".join(typed))
-    if amount == 0 and not or_nothing:
-        raise LocalError("an order is more than nothing")
+    if amount == 0 and not allow_zero:
+        raise LocalError(_("the amount must be more than zero"))
     return amount

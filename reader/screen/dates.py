@@ -1,4 +1,4 @@
-"""When each line of a wristband's balance was: found out once the balance is on the screen, which waits for no disk."""
+"""Timestamps for a mini statement. They are read from disk after the balance is displayed, so as not to delay it."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from reader.wristbands.statement import AccountLine
 
 
 def time_of_day(time_ms: int, now_ms: int) -> str:
-    """By this machine's zone; with the day of the week, unless that is today's."""
-    then, now = (datetime.fromtimestamp(one / 1000, UTC).astimezone() for one in (time_ms, now_ms))
+    """Format a local time, with the weekday unless it is today."""
+    then, now = (datetime.fromtimestamp(ms / 1000, UTC).astimezone() for ms in (time_ms, now_ms))
     return then.strftime("%H:%M" if then.date() == now.date() else "%a %H:%M")
 
 
 class StatementTimes:
-    """Implements `StaffDisplay`: looks on, and tells `live` the times."""
+    """A `StaffDisplay` that watches for balances and sends their timestamps to the live screen."""
 
     def __init__(self, device: Device, live: LiveScreen) -> None:
         self._device, self._live = device, live
@@ -31,26 +31,25 @@ class StatementTimes:
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
         if isinstance(screen, Balance) and screen.account.lines:
-            with suppress(trio.WouldBlock):  # Wristbands come fast: this one's table stays without times.
+            with suppress(trio.WouldBlock):  # Still busy: this statement goes without times.
                 self._send.send_nowait(screen)
 
     def show_foreign_tag(self, reason: str) -> None:
-        """Has no time."""
+        pass
 
     def show_rejection(self, reason: str) -> None:
-        """Has no time."""
+        pass
 
-    def show_reply(self, told: RegisterReply) -> None:
-        """Has no time."""
+    def show_reply(self, reply: RegisterReply) -> None:
+        pass
 
     async def run(self) -> None:
-        """Until cancelled."""
         async for balance in self._receive:
             await self._device.precedence.yield_to_tap()
             self._live.set_statement_times(balance, [await self._time_of(line) for line in balance.account.lines])
 
     async def _time_of(self, line: AccountLine) -> str:
-        """Empty where only the wristband tells of it, or where its log forked: then nobody can say which it was."""
+        """Return an empty string if the line has no entry, or several because its log forked."""
         entries = await self._device.read_entry(line.log_id, line.seq) if line.log_id else []
         if len(entries) != 1:
             return ""

@@ -1,14 +1,14 @@
-// The desk: what staff touch. One of its sides is up: to sell, and over it whatever was opened last, each with a way back.
-import { em, make, one } from "./card.js";
+// The desk: the input area. It shows the selling view, or the top of a stack of `sides` (menu, keypad, report, QR code).
+import { em, createElement, query } from "./card.js";
 import { Grid } from "./grid.js";
 import { TEXTS } from "./texts.js";
 
-const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // The last two of a wristband's number.
+const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // NUMBER_*: a wristband number.
 const VOUCHER_DIGITS = 20;
 const KEYS = [..."123456789"];
 
-// Answers when a finger comes down, not when it is lifted; `late` is for what a finger may still think better of.
-export function touches(element, act, { late = false } = {}) {
+// Handle button presses on pointer down or, with `late`, on click, which lets the user slide off to cancel.
+export function onButton(element, act, { late = false } = {}) {
   const found = ({ target }) => {
     const button = target.closest("button");
     return button && !button.disabled && element.contains(button) ? button : null;
@@ -17,18 +17,17 @@ export function touches(element, act, { late = false } = {}) {
     const button = event.button ? null : found(event);
     if (button) act(button);
   });
-  // A keyboard presses a button without a finger.
+  // Keyboard activation fires a click without a pointer event.
   if (!late) element.addEventListener("click", (event) => { if (!event.detail && found(event)) act(found(event)); });
 }
 
-// An amount is typed as it is written: 6 is 6.00 and 6.5 is 6.50. With more decimals than there are it stays as it is, and
-// the reader says no.
+// Pad typed decimals: 6 becomes 6.00, and 6.5 becomes 6.50. Excess decimals are kept, for the reader to reject.
 export function asAmount(typed, decimals) {
   const [whole, part = ""] = typed.split(".");
   return decimals || part ? `${whole || 0}.${part.padEnd(decimals, "0")}` : whole || "0";
 }
 
-// What can be typed on the pad: how it is shown, and when it is complete.
+// Keypad input types: how each is edited, displayed, submitted and checked.
 const KINDS = {
   amount: {
     press: (typed, key) => (key !== "." || !typed.includes(".") ? (typed + key).replace(/^0+(?=\d)/, "").slice(0, DIGITS_MAX) : typed),
@@ -42,7 +41,7 @@ const KINDS = {
     value: (typed) => typed,
     isComplete: (typed) => typed !== "",
   },
-  // As it is shown when a wristband is held to a reader: 3f9a-77c2.
+  // Formatted as readers display it: 3f9a-77c2.
   wristband: {
     press: (typed, key) => (typed + key).slice(0, NUMBER_DIGITS_MAX),
     show: (typed) => typed.replace(/(.{4})(?=.)/g, "$1-"),
@@ -58,20 +57,20 @@ const KINDS = {
 };
 
 export class Desk {
-  // `changed()` is called when something was typed where amounts are sold, `home()` when that side is up again.
+  // `changed()` is called when the selling keypad's amount changes, and `home()` when the selling view returns.
   constructor({ changed, home }) {
     Object.assign(this, { changed, home });
-    this.element = one(".desk");
+    this.element = query(".desk");
     this.sides = [];
     this.typed = "";
     this.decimals = 2;
-    this.sells = "type"; // What is up when nothing was opened: "keys" with a price list, "type" without.
-    this.grid = new Grid(one(".keys"), (item) => item.act());
-    one("[data-foot=leave]").textContent = TEXTS.leave;
-    one("[data-foot=further]").textContent = TEXTS.further;
-    touches(one(".keys"), (button) => this.grid.press(button));
-    touches(one(".keypad"), ({ dataset }) => this.press(dataset.key));
-    touches(one(".foot"), ({ dataset }) => this[dataset.foot](), { late: true });
+    this.sells = "type"; // The selling view: "keys" with a price list, "type" without.
+    this.grid = new Grid(query(".keys"), (item) => item.act());
+    query("[data-foot=leave]").textContent = TEXTS.leave;
+    query("[data-foot=further]").textContent = TEXTS.further;
+    onButton(query(".keys"), (button) => this.grid.press(button));
+    onButton(query(".keypad"), ({ dataset }) => this.press(dataset.key));
+    onButton(query(".foot"), ({ dataset }) => this[dataset.foot](), { late: true });
   }
 
   get side() {
@@ -84,12 +83,12 @@ export class Desk {
 
   // -- Sides ---------------------------------------------------------------------------------------------------------
 
-  // Keys with a title: `items` is asked each time that the side comes up.
+  // Open a menu. `items()` is evaluated each time the menu is shown.
   menu(title, items, look) {
     this.open({ name: "menu", title, items, look });
   }
 
-  // `kind` is one of KINDS; `done(value)` gets what was typed; with `optional` that may be nothing.
+  // Prompt for a value of one of KINDS and pass it to `done`. With `optional` it may be empty.
   ask(title, kind, ok, done, { optional = false } = {}) {
     this.open({ name: "pad", title, kind: KINDS[kind], is: kind, label: ok, done, optional });
   }
@@ -98,39 +97,38 @@ export class Desk {
     this.open({ name: "sheet", title: "", text });
   }
 
-  // A QR code, with what to do about it.
   code(title, svg) {
     this.open({ name: "code", title, svg });
   }
 
   open(side) {
     this.sides.push(side);
-    this.up();
+    this.showTop();
   }
 
   leave() {
     this.sides.pop();
-    this.up();
+    this.showTop();
   }
 
   close() {
     if (!this.isOpen) return;
     this.sides = [];
-    this.up();
+    this.showTop();
   }
 
-  up() {
+  showTop() {
     const { side } = this, name = side?.name ?? this.sells;
     this.typed = "";
     this.element.dataset.side = name;
-    one(".title").textContent = side?.title ?? "";
+    query(".title").textContent = side?.title ?? "";
     if (name === "menu") this.grid.show(side.items(), side.title, side.look);
-    if (name === "code") one(".code").innerHTML = side.svg; // Drawn by the reader, like that of a receipt.
+    if (name === "code") query(".code").innerHTML = side.svg; // Trusted SVG from mesh/web/qr.py.
     if (name === "sheet") {
       const lines = side.text.split("\n");
-      one(".sheet pre").textContent = side.text;
-      one(".sheet").style.setProperty("--letters", Math.max(...lines.map((line) => line.length)));
-      one(".sheet").scrollTop = 0;
+      query(".sheet pre").textContent = side.text;
+      query(".sheet").style.setProperty("--letters", Math.max(...lines.map((line) => line.length)));
+      query(".sheet").scrollTop = 0;
     }
     if (name === "pad" || name === "type") this.drawKeypad(side?.is);
     if (!side) this.home();
@@ -138,7 +136,7 @@ export class Desk {
   }
 
   further() {
-    const sheet = one(".sheet");
+    const sheet = query(".sheet");
     const isEnd = sheet.scrollTop + sheet.clientHeight >= sheet.scrollHeight - 2;
     sheet.scrollTop = isEnd ? 0 : sheet.scrollTop + sheet.clientHeight * 0.85;
   }
@@ -149,8 +147,8 @@ export class Desk {
     const letters = kind === "wristband" ? [..."abcdef"] : [];
     const point = ["pin", "wristband", "voucher"].includes(kind) ? "" : this.decimals ? "." : "00";
     const keys = [...KEYS, ...letters, point, "0", "⌫"];
-    one(".keypad").classList.toggle("letters", letters.length > 0);
-    one(".keypad").replaceChildren(...keys.map((key) => make("button", {
+    query(".keypad").classList.toggle("letters", letters.length > 0);
+    query(".keypad").replaceChildren(...keys.map((key) => createElement("button", {
       type: "button", textContent: key, disabled: !key, ariaLabel: key === "⌫" ? TEXTS.delete : null, dataset: { key },
     })));
   }
@@ -174,13 +172,13 @@ export class Desk {
   drawTyped() {
     const { side, typed } = this;
     if (side?.name !== "pad") {
-      one("[data-foot=ok]").hidden = true;
+      query("[data-foot=ok]").hidden = true;
       return;
     }
     const text = typed ? side.kind.show(typed, this.decimals) : "";
-    one(".typed").textContent = text;
-    one(".typed").style.setProperty("--letters", Math.max(4, em(text)));
-    const ok = one("[data-foot=ok]");
+    query(".typed").textContent = text;
+    query(".typed").style.setProperty("--letters", Math.max(4, em(text)));
+    const ok = query("[data-foot=ok]");
     ok.hidden = false;
     ok.disabled = !(side.optional || side.kind.isComplete(typed));
     ok.classList.toggle("lit", !ok.disabled);
@@ -191,7 +189,7 @@ export class Desk {
     const { side, typed } = this;
     if (side?.name !== "pad" || !(side.optional || side.kind.isComplete(typed))) return;
     this.sides = [];
-    this.up();
+    this.showTop();
     side.done(typed ? side.kind.value(typed, this.decimals) : "");
   }
 }

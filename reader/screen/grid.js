@@ -1,22 +1,21 @@
-// Keys in the space that there is: as many as a finger can tell apart, the rest on further pages. Nothing scrolls, so
-// that each key has its place.
-import { em, make, put } from "./card.js";
+// A grid of finger-sized buttons. It paginates instead of scrolling, so that every button has a fixed position.
+import { em, createElement, setText } from "./card.js";
 import { TEXTS } from "./texts.js";
 
-const ROUNDED = 0.04, KEY_WIDE = 6.2, KEY_HIGH = 3.9, KEY_LOW = 3, AT_ONCE = 12, ROWS_MIN = 3, COLUMNS_FEW = 4; // The first three in rem.
+const ROUNDED = 0.04, KEY_WIDE = 6.2, KEY_HIGH = 3.9, KEY_LOW = 3, FAVOURITES = 12, ROWS_MIN = 3, COLUMNS_FEW = 4; // KEY_* in rem.
 
 export class Grid {
-  // `touched(item)` is called with the item of a key.
-  constructor(element, touched) {
+  // `onPress(item)` receives the item of the pressed button.
+  constructor(element, onPress) {
     this.element = element;
-    this.touched = touched;
+    this.onPress = onPress;
     this.items = [];
     this.page = 0;
     new ResizeObserver(() => this.layOut()).observe(element);
   }
 
-  // Each item has a name; and perhaps data (a price), few (how many are left), many, and whether it is lit. Long names want wide keys.
-  // Shown again under the same name, they stay on the page that is up.
+  // An item has a `name`, and optionally `data` (its price), `stockNote()`, `quantity()` and `lit()`. Showing a grid
+  // again under the same `name` keeps its current page.
   show(items, name, { wide = false, rows = ROWS_MIN } = {}) {
     if (name !== this.name) this.page = 0;
     Object.assign(this, { items, name, wide, rows });
@@ -24,38 +23,38 @@ export class Grid {
   }
 
   layOut() {
-    const { clientWidth: wide, clientHeight: high } = this.element, many = this.items.length;
+    const { clientWidth: wide, clientHeight: high } = this.element, quantity = this.items.length;
     if (!wide || !high) return;
     const rem = parseFloat(getComputedStyle(document.documentElement).fontSize), gap = rem / 2;
     const fit = (space, size) => Math.max(1, Math.floor((space + gap) / (size * rem + gap)));
-    const columns = Math.min(fit(wide, this.wide ? 2 * KEY_WIDE : KEY_WIDE), many > AT_ONCE ? 8 : COLUMNS_FEW);
-    // A bar's own twelve are on one page, also where the screen is small.
-    const rowsMax = fit(high, many > AT_ONCE || columns * fit(high, KEY_HIGH) >= many ? KEY_HIGH : KEY_LOW);
-    const room = columns * rowsMax, pages = many > room ? Math.ceil(many / (room - 1)) : 1;
+    const columns = Math.min(fit(wide, this.wide ? 2 * KEY_WIDE : KEY_WIDE), quantity > FAVOURITES ? 8 : COLUMNS_FEW);
+    // The twelve favourites always fit on one page, with lower buttons if necessary.
+    const rowsMax = fit(high, quantity > FAVOURITES || columns * fit(high, KEY_HIGH) >= quantity ? KEY_HIGH : KEY_LOW);
+    const room = columns * rowsMax, pages = quantity > room ? Math.ceil(quantity / (room - 1)) : 1;
     this.page %= pages;
     const from = pages > 1 ? this.page * (room - 1) : 0, shown = this.items.slice(from, pages > 1 ? from + room - 1 : undefined);
-    const rows = pages > 1 ? rowsMax : Math.min(rowsMax, Math.max(this.rows, Math.ceil(many / columns)));
+    const rows = pages > 1 ? rowsMax : Math.min(rowsMax, Math.max(this.rows, Math.ceil(quantity / columns)));
     this.element.style.setProperty("--columns", columns);
     this.element.style.setProperty("--rows", rows);
     const box = { wide: (wide + gap) / columns - gap - rem, high: (high + gap) / rows - gap, rem };
     this.keys = new Map(shown.map((item) => [item, key(item, box)]));
     this.element.replaceChildren(...this.keys.values());
     if (pages > 1) {
-      const next = make("button", { type: "button", className: "key turn", textContent: TEXTS.next(this.page + 1, pages) });
+      const next = createElement("button", { type: "button", className: "key turn", textContent: TEXTS.next(this.page + 1, pages) });
       next.turn = true;
       this.element.append(next);
     }
     this.refresh();
   }
 
-  // What changes while an order is typed: how many, and what is lit.
+  // Update quantities, stock notes and highlights without a new layout.
   refresh() {
     for (const [item, button] of this.keys ?? []) {
-      const many = item.many?.() || "", few = item.few?.() || "";
-      put(button.querySelector("i"), few);
-      button.classList.toggle("out", few === TEXTS.soldOut);
-      if (button.lastChild.textContent !== String(many)) button.lastChild.textContent = many;
-      button.classList.toggle("lit", !!many || !!item.lit?.());
+      const quantity = item.quantity?.() || "", stockNote = item.stockNote?.() || "";
+      setText(button.querySelector("i"), stockNote);
+      button.classList.toggle("out", stockNote === TEXTS.soldOut);
+      if (button.lastChild.textContent !== String(quantity)) button.lastChild.textContent = quantity;
+      button.classList.toggle("lit", !!quantity || !!item.lit?.());
     }
   }
 
@@ -65,22 +64,22 @@ export class Grid {
       this.layOut();
       return;
     }
-    for (const [item, one] of this.keys) if (one === button) return this.touched(item);
+    for (const [item, element] of this.keys) if (element === button) return this.onPress(item);
   }
 }
 
-// The name gives way where it is long: it gets smaller, and is never cut.
+// Build a button. A long name is set in a smaller font and never truncated.
 function key(item, { wide, high, rem }) {
   const most = (high > 5 * rem ? 1.25 : 1) * rem, text = high - (item.data ? 2.45 : 1) * rem;
   let size = most;
   while (size > 0.7 * rem && (linesOf(item.name, 0.96 * wide / size) * size * 1.1 > text)) size -= 0.5;
-  const name = make("span", { textContent: item.name });
+  const name = createElement("span", { textContent: item.name });
   name.style.fontSize = `${size}px`;
-  return make("button", { type: "button", className: "key" }, name, make("data", { textContent: item.data ?? "" }), make("i"), make("b"));
+  return createElement("button", { type: "button", className: "key" }, name, createElement("data", { textContent: item.data ?? "" }), createElement("i"), createElement("b"));
 }
 
-// How many lines a name takes, word by word, where so many em are one line. Some screens round each letter up to whole
-// pixels (ROUNDED, in em): a word that just fits would break in its middle there.
+// Count the lines of a name wrapped at `wide` em. Some screens round each glyph up to whole pixels, so allow ROUNDED em
+// per character; otherwise a word that barely fits would break in the middle.
 function linesOf(name, wide) {
   let lines = 1, left = wide;
   for (const word of name.split(/(?<=[\s-])/)) {

@@ -1,51 +1,50 @@
-// What is done now and then: under "More". Each entry is a key with plain words, and each question has a way back.
+// The "More" menu of occasional functions. `app` is the App of page.js.
 import { TEXTS } from "./texts.js";
-import { ask } from "./wire.js";
+import { fetchJson } from "./wire.js";
 
-// `app` has the desk, what the reader said of the bar (`about`), do(command), and the order that is typed.
 export function more(app) {
-  const { desk } = app, { menu } = TEXTS, can = (what) => app.about.may.includes(what);
+  const { desk } = app, { menu } = TEXTS, can = (action) => app.about.may.includes(action);
   const entry = (name, act, data) => ({ name, act, data });
   const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
-  const does = (command) => () => { desk.close(); app.do(command); };
-  const rings = (name, command) => () => ring(app, name, command);
-  const ringsAmount = (title, name, command) => () =>
-    desk.ask(title, "amount", TEXTS.ok, (value) => ring(app, `${name} ${value}`, `${command} ${value}`));
+  const commandAction = (command) => () => { desk.close(); app.do(command); };
+  const orderAction = (name, command) => () => submitOrder(app, name, command);
+  const amountOrderAction = (title, name, command) => () =>
+    desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`));
 
-  // While another guest pays, the order that is typed is nowhere to be seen but here.
-  const typed = () => app.lines().filter(([, , , id]) => id).map(([many, name, sum, id]) => ({
-    name: `${many} ${name}`, data: sum, act: () => { app.takeOff(id); desk.leave(); },
+  // While the previous guest pays, this menu is the only view of the order being entered.
+  const typed = () => app.lines().filter(([, , , id]) => id).map(([quantity, name, sum, id]) => ({
+    name: `${quantity} ${name}`, data: sum, act: () => { app.takeOff(id); desk.leave(); },
   }));
 
-  // What is not always there stands last, so that the rest keeps its place.
+  // Conditional entries come last, so that the others keep their positions.
   const items = () => [
-    ...(can("topup") ? [entry(TEXTS.topUp, ringsAmount(TEXTS.ask.topup, TEXTS.topUp, "topup"))] : []),
+    ...(can("topup") ? [entry(TEXTS.topUp, amountOrderAction(TEXTS.ask.topup, TEXTS.topUp, "topup"))] : []),
     entry(menu.receipts, () => receipts(app)),
     ...(can("sale") && app.hasPrices ? [
-      entry(menu.amount, ringsAmount(TEXTS.ask.amount, TEXTS.pay, "sale")),
+      entry(menu.amount, amountOrderAction(TEXTS.ask.amount, TEXTS.pay, "sale")),
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
     entry(menu.drawer, () => desk.menu(menu.drawer, drawer)),
-    entry(menu.report, does("report")),
+    entry(menu.report, commandAction("report")),
     ...(can("refund") ? [entry(menu.wristbands, () => desk.menu(menu.wristbands, wristbands))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),
     ...(app.about.tablets ? [entry(menu.tablets, () => tablets(app))] : []),
     ...(app.about.has_staff ? [entry(menu.signIn, () => signIn(app))] : []),
-    ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), does("sign out"))] : []),
+    ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction("sign out"))] : []),
     ...(app.state.choices.includes("voucher number") ? [
       entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.do(`voucher ${value}`))),
     ] : []),
-    ...(app.state.choices.includes("void") ? [entry(menu.void, rings(menu.void, "void"))] : []),
+    ...(app.state.choices.includes("void") ? [entry(menu.void, orderAction(menu.void, "void"))] : []),
     ...(app.order.isEmpty ? [] : [
-      entry(menu.less1, () => desk.menu(menu.less1, typed, { wide: true })),
+      entry(menu.removeOne, () => desk.menu(menu.removeOne, typed, { wide: true })),
       entry(TEXTS.tip, () => desk.ask(TEXTS.ask.tip, "amount", TEXTS.ok, (value) => app.addTip(value))),
     ]),
   ];
 
-  const less = () => ["staff", "gift", "artist", "spilled", ""].map((why) => ({
-    name: TEXTS.less[why || "none"],
-    lit: () => app.order.less === why,
-    act: () => { app.order.less = why; desk.close(); app.typed(); },
+  const less = () => ["staff", "gift", "artist", "spilled", ""].map((reason) => ({
+    name: TEXTS.less[reason || "none"],
+    lit: () => app.order.less === reason,
+    act: () => { app.order.less = reason; desk.close(); app.typed(); },
   }));
 
   const drawer = () => (app.about.takes.includes("cash") ? [
@@ -55,11 +54,11 @@ export function more(app) {
   ] : [entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float"))]);
 
   const wristbands = () => [
-    entry(TEXTS.wristbands.refund, ringsAmount(TEXTS.ask.refund, TEXTS.wristbands.refund, "refund")),
-    entry(TEXTS.wristbands.payout, rings(TEXTS.wristbands.payout, "payout")),
-    entry(TEXTS.wristbands.issue, () => desk.ask(TEXTS.ask.issue, "amount", TEXTS.ok, (value) => ring(app, `${TEXTS.wristbands.issue} ${value}`, `issue ${value}`.trim()), { optional: true })),
-    entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => ring(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
-    entry(TEXTS.wristbands.correct, rings(TEXTS.wristbands.correct, "correct")),
+    entry(TEXTS.wristbands.refund, amountOrderAction(TEXTS.ask.refund, TEXTS.wristbands.refund, "refund")),
+    entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
+    entry(TEXTS.wristbands.issue, () => desk.ask(TEXTS.ask.issue, "amount", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.issue} ${value}`, `issue ${value}`.trim()), { optional: true })),
+    entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
+    entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
   ];
 
   const screen = () => [
@@ -70,9 +69,9 @@ export function more(app) {
   desk.menu(TEXTS.more, items);
 }
 
-// What a guest has to pay, or gets back, waits until the one before has paid: it would end the order that is on the card.
-function ring(app, name, command) {
-  const { desk } = app, again = () => { desk.leave(); ring(app, name, command); };
+// Send a new order. If the previous guest is still paying, offer a retry instead, since sending would end their order.
+function submitOrder(app, name, command) {
+  const { desk } = app, again = () => { desk.leave(); submitOrder(app, name, command); };
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
   app.do(command);
@@ -80,43 +79,43 @@ function ring(app, name, command) {
 
 export function signIn(app) {
   app.desk.ask(TEXTS.ask.pin, "pin", TEXTS.menu.signIn, (pin) => {
-    app.signsIn = true; // If nobody has this PIN, it is asked for again.
+    app.isSigningIn = true; // Prompt again if the PIN is rejected.
     app.do(`sign in ${pin}`);
   });
 }
 
-// Those that were let in, to throw out again; and a QR code for another one.
-async function tablets(app, wish) {
-  const { desk } = app, said = await ask("/tablets", wish);
-  if (!said) return;
-  if (said.qr) return desk.code(TEXTS.tablets.scan, said.qr);
+// List paired tablets for unpairing, or show a QR code that pairs another.
+async function tablets(app, payload) {
+  const { desk } = app, response = await fetchJson("/tablets", payload);
+  if (!response) return;
+  if (response.qr) return desk.code(TEXTS.tablets.scan, response.qr);
   desk.menu(TEXTS.menu.tablets, () => [
     { name: TEXTS.tablets.letIn, act: () => tablets(app, "in") },
-    ...said.tablets.map(({ number, since }) => ({
+    ...response.tablets.map(({ number, since }) => ({
       name: TEXTS.tablets.out(number, since),
       act: () => { desk.leave(); tablets(app, `out ${number}`); },
     })),
   ]);
 }
 
-// The last sales: to show one again, to print it, or to give back some of it or all.
+// List recent sales to show, print or refund.
 async function receipts(app) {
-  const { desk } = app, sold = await ask("/receipts") ?? [], said = TEXTS.receipts;
-  const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || said.amount}`;
-  const does = (command) => () => { desk.close(); app.do(command); };
+  const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
+  const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || labels.amount}`;
+  const commandAction = (command) => () => { desk.close(); app.do(command); };
   const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.number}, ${sale.clock}, ${app.money(sale.total_minor)}`, () => [
-    { name: said.show, act: does(`receipt ${sale.number}`) },
-    ...(app.about.prints ? [{ name: said.print, act: does(`print ${sale.number}`) }] : []),
+    { name: labels.show, act: commandAction(`receipt ${sale.number}`) },
+    ...(app.about.prints ? [{ name: labels.print, act: commandAction(`print ${sale.number}`) }] : []),
     ...(sale.gives_back ? [] : [
-      { name: said.all, data: app.money(-sale.total_minor), act: () => ring(app, said.all, `back ${sale.number}`) },
+      { name: labels.all, data: app.money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.number}`) },
       ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ product, quantity }) => product && quantity > 0).map((line) => ({
-        name: said.one(`1 ${line.name}`), data: app.money(-Math.round(line.gross_minor / line.quantity)), act: () => ring(app, said.one(`1 ${line.name}`), `back ${sale.number} 1 #${line.product}`),
+        name: labels.one(`1 ${line.name}`), data: app.money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name}`), `back ${sale.number} 1 #${line.product}`),
       })),
     ]),
   ], { wide: true });
-  desk.menu(sold.length ? TEXTS.menu.receipts : said.none, () => sold.map((sale) => ({
+  desk.menu(sold.length ? TEXTS.menu.receipts : labels.none, () => sold.map((sale) => ({
     name: sale.lines.map(nameOf).join(", "),
-    data: `${sale.clock}  ${app.money(sale.total_minor)}${sale.gives_back ? ` ${said.givenBack}` : ""}`,
+    data: `${sale.clock}  ${app.money(sale.total_minor)}${sale.gives_back ? ` ${labels.givenBack}` : ""}`,
     act: open(sale),
   })), { wide: true });
 }

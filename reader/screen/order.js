@@ -1,15 +1,15 @@
-// What is sold, and the order that is typed: prices, deposits, and how it is said to the reader. Knows no page.
+// The price list and the order being entered. This module does not touch the DOM.
 
 import { TEXTS } from "./texts.js";
 
 const DAY = 24 * 60;
-export const TIP = { number: 0, name: TEXTS.tip }; // Stands in an order like a product.
+export const TIP = { number: 0, name: TEXTS.tip }; // A pseudo-product for the tip line.
 
-// The venue's price list, as the reader gives it (prices_text in page_protocol.py).
+// The price list, as sent by encode_prices in page_protocol.py.
 export class Prices {
   constructor({ list = "", products = [], often = [], away = false } = {}) {
     this.list = list;
-    this.away = away; // Whether it matters where the guest eats and drinks.
+    this.away = away; // True if takeaway has different VAT rates.
     this.products = new Map(products.map(([number, name, kind, price, deposit, staff, hours]) =>
       [number, { number, name, kind, price, deposit, staff, hours }]));
     const deposits = new Set(products.map(([, , , , deposit]) => deposit));
@@ -22,7 +22,7 @@ export class Prices {
     return this.sold.some(({ hours }) => hours.length > 0);
   }
 
-  // As Product.price_at in mesh/views/lists/catalogue.py.
+  // Mirrors Product.price_at in mesh/entries/catalogue.py.
   at(product, minute) {
     for (const [from, until, price] of product.hours) {
       if ((from <= minute && minute < until) || (until < from && !(until <= minute && minute < from))) return price;
@@ -34,12 +34,12 @@ export class Prices {
 export class Order {
   constructor(prices) {
     this.prices = prices;
-    this.goods = new Map(); // How many, by product; what was touched first stands first.
-    this.back = new Map(); // Cups and bottles that come back.
+    this.goods = new Map(); // Quantity by product, in order of entry.
+    this.back = new Map(); // Returned deposit items.
     this.away = false;
-    this.less = ""; // Why somebody pays less.
+    this.less = ""; // The discount reason.
     this.tip = 0;
-    this.minute = undefined; // Of the day when it was begun: the guest pays what the screen said.
+    this.minute = undefined; // Minute of the day of the first item, which fixes the prices.
   }
 
   get isEmpty() {
@@ -48,22 +48,22 @@ export class Order {
 
   add(product, minute, { back = false } = {}) {
     this.minute ??= minute % DAY;
-    const which = back ? this.back : this.goods;
-    which.set(product, (which.get(product) ?? 0) + 1);
+    const counts = back ? this.back : this.goods;
+    counts.set(product, (counts.get(product) ?? 0) + 1);
   }
 
-  less1(product, { back = false } = {}) {
+  removeOne(product, { back = false } = {}) {
     if (product === TIP) this.tip = 0;
-    const which = back ? this.back : this.goods, many = which.get(product) ?? 0;
-    if (many > 1) which.set(product, many - 1);
-    else which.delete(product);
+    const counts = back ? this.back : this.goods, quantity = counts.get(product) ?? 0;
+    if (quantity > 1) counts.set(product, quantity - 1);
+    else counts.delete(product);
     if (this.isEmpty) this.minute = undefined;
   }
 
-  // What another one had is in this one, too.
+  // Merge another order into this one.
   join(other) {
-    for (const [mine, its] of [[this.goods, other.goods], [this.back, other.back]]) {
-      for (const [product, many] of its) mine.set(product, (mine.get(product) ?? 0) + many);
+    for (const [target, source] of [[this.goods, other.goods], [this.back, other.back]]) {
+      for (const [product, quantity] of source) target.set(product, (target.get(product) ?? 0) + quantity);
     }
     this.minute = other.minute;
     this.away ||= other.away;
@@ -77,14 +77,14 @@ export class Order {
     return this.less ? 0 : full;
   }
 
-  // [many, product, comes back, amount] each; deposits stand last, because nobody touched them.
+  // Return [quantity, product, isReturned, amount] for each line. Automatic deposits follow the goods.
   lines() {
     const cups = new Map();
-    for (const [{ deposit }, many] of this.goods) if (deposit) cups.set(deposit, (cups.get(deposit) ?? 0) + many);
+    for (const [{ deposit }, quantity] of this.goods) if (deposit) cups.set(deposit, (cups.get(deposit) ?? 0) + quantity);
     return [
-      ...[...this.goods].map(([product, many]) => [many, product, false, many * this.price(product)]),
-      ...[...cups].map(([number, many]) => [many, this.prices.products.get(number), undefined, many * this.prices.products.get(number).price]),
-      ...[...this.back].map(([product, many]) => [many, product, true, -many * product.price]),
+      ...[...this.goods].map(([product, quantity]) => [quantity, product, false, quantity * this.price(product)]),
+      ...[...cups].map(([number, quantity]) => [quantity, this.prices.products.get(number), undefined, quantity * this.prices.products.get(number).price]),
+      ...[...this.back].map(([product, quantity]) => [quantity, product, true, -quantity * product.price]),
       ...(this.tip ? [[1, TIP, false, this.tip]] : []),
     ];
   }
@@ -93,13 +93,13 @@ export class Order {
     return this.lines().reduce((sum, [, , , amount]) => sum + amount, 0);
   }
 
-  // As reader/orders/pricing.py reads it; `money` writes an amount.
+  // Build the command for reader/orders/pricing.py. `money` formats an amount.
   command(money) {
-    const said = [...this.goods].map(([{ number }, many]) => `${many} #${number}`);
-    said.push(...[...this.back].map(([{ number }, many]) => `${many} #${number} back`));
-    if (this.away) said.push("away");
-    if (this.less) said.push(this.less);
-    if (this.tip) said.push(`tip ${money(this.tip)}`);
-    return `order @${this.prices.list}~${this.minute} ${said.join(", ")}`;
+    const parts = [...this.goods].map(([{ number }, quantity]) => `${quantity} #${number}`);
+    parts.push(...[...this.back].map(([{ number }, quantity]) => `${quantity} #${number} back`));
+    if (this.away) parts.push("away");
+    if (this.less) parts.push(this.less);
+    if (this.tip) parts.push(`tip ${money(this.tip)}`);
+    return `order @${this.prices.list}~${this.minute} ${parts.join(", ")}`;
   }
 }

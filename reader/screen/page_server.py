@@ -1,10 +1,7 @@
-"""The page for browsers: files and a WebSocket, each connection with its bounds.
+"""HTTP and WebSocket server for the reader's page, with bounds on every connection.
 
-The bar's own screen is served on 127.0.0.1. Where the operator asked for it, tablets on the bar's network are served
-the same, each with a key of its own (reader/screen/tablets.py).
-
-`mesh.web` answers requests, wsproto speaks what comes after them, and this module moves its bytes. What may be asked,
-and by whom, is decided in `page_protocol`.
+The bar's own screen is served on 127.0.0.1, and paired tablets optionally on the bar's network
+(:mod:`reader.screen.tablets`). This module does the I/O; :mod:`reader.screen.page_protocol` defines what is allowed.
 """
 
 from __future__ import annotations
@@ -55,7 +52,7 @@ KEY_FILE: Final = "screen.key"
 LAUNCH_FILE: Final = "screen.html"
 KEY_BYTES: Final = 16
 WRONG_KEY: Final = 4403
-"""Close codes of our own (RFC 6455, 7.4.2); the page says what each means."""
+"""Private WebSocket close codes (RFC 6455, 7.4.2), which the page turns into messages."""
 ANOTHER_VIEWER: Final = 4409
 _RECEIVE_BYTES: Final = 4096
 _LAUNCH: Final = """<!doctype html>
@@ -66,32 +63,32 @@ _LAUNCH: Final = """<!doctype html>
 
 
 class PageEndpoint(Protocol):
-    """Where a page is served, and who may come in."""
+    """A listening address with its authentication."""
 
     @property
     def hosts(self) -> Collection[str]:
-        """The names under which it is served, with the port."""
+        """The accepted `Host` values, including the port."""
         ...
 
     @property
     def scheme(self) -> str: ...
 
     def accepts(self, key: str) -> bool:
-        """Whether whoever says this key may ask about the bar."""
+        """Return True if this key may call the JSON routes."""
         ...
 
     async def admit(self, key: str) -> AdmittedBrowser | None:
-        """Who looks, and sells, with this key; None for nobody."""
+        """Authenticate a WebSocket client. Return None if the key is wrong."""
         ...
 
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
-        """Give every connection to `connection`, until cancelled."""
+        """Call `connection` for each accepted stream, until cancelled."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class LoopbackEndpoint:
-    """Implements `PageEndpoint` for this machine's own browser, once its port is open."""
+    """The `PageEndpoint` for this machine's own browser."""
 
     listeners: list[trio.abc.Listener[trio.SocketStream]]
     port: int
@@ -113,30 +110,30 @@ class LoopbackEndpoint:
 
     @property
     def address(self) -> str:
-        """With the key: for the browser of whoever works here."""
+        """The page's URL, including the secret key."""
         return f"http://{LOOPBACK}:{self.port}/#{self.key}"
 
 
 async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint:
-    """Listen for this machine's browser, and leave a file in the device's directory that opens the page.
+    """Listen on loopback, and write an HTML file that opens the page into the device's directory.
 
-    The key outlives restarts, so that a page that is open finds back. Raises `LocalError` if the port is taken.
+    The key survives restarts, so that an open page can reconnect. Raise `LocalError` if the port is unavailable.
     """
     key = _load_or_create_key(directory / KEY_FILE)
     try:
-        listeners, listening = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
+        listeners, bound_port = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
     except OSError as error:
-        taken = "is taken by another program" if error.errno == errno.EADDRINUSE else f"is not to be had ({error})"
+        problem = "is taken by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
         raise LocalError(
-            f"port {port} for the screen {taken}; nothing was started. Choose another with --screen PORT"
+            f"port {port} for the screen {problem}; nothing was started. Choose another with --screen PORT"
         ) from error
-    place = LoopbackEndpoint(listeners, listening, key)
-    launch, text = directory / LAUNCH_FILE, _LAUNCH.format(address=place.address).encode("ascii")
-    # What is there already is left alone: a reader whose disk takes no write must be able to say so.
+    endpoint = LoopbackEndpoint(listeners, bound_port, key)
+    launch, text = directory / LAUNCH_FILE, _LAUNCH.format(address=endpoint.address).encode("ascii")
+    # Avoid needless writes: a reader with a failed disk must still be able to serve its CLOSED page.
     if not launch.exists() or launch.read_bytes() != text:
         launch.unlink(missing_ok=True)
         write_new_file(launch, text, private=True)
-    return place
+    return endpoint
 
 
 def _load_or_create_key(path: Path) -> str:
@@ -146,69 +143,60 @@ def _load_or_create_key(path: Path) -> str:
 
 
 class PageServer:
-    """Shows `live` to browsers that know the key. `order` takes what staff touches there; it must not wait."""
+    """Server of `live` to authenticated browsers. `submit` receives their commands and must not block."""
 
     def __init__(
         self,
         live: LiveScreen,
-        order: Callable[[str], None],
-        place: PageEndpoint,
-        besides: PageInfo | None = None,
+        submit: Callable[[str], None],
+        endpoint: PageEndpoint,
+        info: PageInfo | None = None,
         tablets: TabletEndpoint | None = None,
         texts: Translator = ENGLISH,
     ) -> None:
-        """`besides` is asked for what is sold by a list, and about the bar; None where the reader is closed.
-
-        `tablets` may be let in and thrown out here.
-        """
-        self._info, self._tablets = besides, tablets
-        self._live, self._order, self._endpoint = live, order, place
+        """`info` is None for a closed reader. `tablets` is given if this page may pair and unpair them."""
+        self._info, self._tablets = info, tablets
+        self._live, self._submit, self._endpoint = live, submit, endpoint
         self._unauthenticated = ConnectionLimit(SCREEN_UNAUTHENTICATED_MAX)
         self._viewers: deque[_Viewer] = deque()
         self._files = load_files(__package__, page_protocol.FILES) | load_files("mesh.web", STYLESHEET)
-        own = self._files["/texts.js"]
-        self._files["/texts.js"] = replace(own, body=texts.script(own.body.decode("utf-8")).encode("utf-8"))
-        self._say = texts.translate
+        catalogue = replace(self._files["/texts.js"], body=page_protocol.encode_catalogue(texts))
+        self._files[page_protocol.CATALOGUE_PATH] = catalogue
+        self._translate = texts.translate
 
     async def run(self) -> None:
         """Serve until cancelled."""
         await self._endpoint.serve(self._connection)
 
     def disconnect_tablet(self, tablet: int) -> None:
-        """End what this tablet has open."""
         for viewer in self._viewers:
             if viewer.tablet == tablet:
                 viewer.close(WRONG_KEY)
 
     async def _connection(self, stream: trio.abc.Stream) -> None:
-        """One browser's connection; whatever is wrong with it ends it and nothing else."""
+        """Serve one connection. Its errors close only that connection."""
         with ConnectionGuard():
             try:
                 await self._serve(stream)
             except* (h11.ProtocolError, wsproto.utilities.ProtocolError, page_protocol.PageProtocolError):
-                pass  # Any program of this machine may say anything here; staff need not hear of it.
+                pass  # Any local process can send garbage here, which is not worth reporting to staff.
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
-        async def answer(request: Request) -> Response | ProtocolSwitch:
+        async def respond(request: Request) -> Response | ProtocolSwitch:
             return await self._respond(stream, request)
 
         async with stream:
             with self._unauthenticated.slot(SCREEN_REQUEST_S_MAX):
-                looking = await serve_connection(
-                    stream, answer, error_response, body_bytes_max=SCREEN_COMMAND_BYTES_MAX
+                run_websocket = await serve_connection(
+                    stream, respond, error_response, body_bytes_max=SCREEN_COMMAND_BYTES_MAX
                 )
-            if looking is not None:
-                await looking()
+            if run_websocket is not None:
+                await run_websocket()
 
     async def _respond(self, stream: trio.abc.Stream, request: Request) -> Response | ProtocolSwitch:
-        if (no := page_protocol.check_request(request, self._endpoint.hosts, self._endpoint.scheme)) is not None:
-            return error_response(no.status, no.reason)
-        if request.path in {
-            page_protocol.PRICES_PATH,
-            page_protocol.ABOUT_PATH,
-            page_protocol.RECEIPTS_PATH,
-            page_protocol.TABLETS_PATH,
-        }:
+        if (rejection := page_protocol.check_request(request, self._endpoint.hosts, self._endpoint.scheme)) is not None:
+            return error_response(rejection.status, rejection.reason)
+        if request.path in page_protocol.JSON_PATHS:
             return await self._respond_with_json(request)
         if request.path != page_protocol.LIVE_PATH:
             return self._files[request.path]
@@ -217,34 +205,31 @@ class PageServer:
         try:
             socket.initiate_upgrade_connection(headers, request.path)
         except wsproto.utilities.RemoteProtocolError:
-            return error_response(HTTPStatus.BAD_REQUEST, "this is no WebSocket handshake")
+            return error_response(HTTPStatus.BAD_REQUEST, "invalid WebSocket handshake")
         return ProtocolSwitch(partial(self._serve_websocket, stream, socket, page_protocol.request_key(request)))
 
     async def _respond_with_json(self, request: Request) -> Response:
-        """What the page knows besides the taps."""
         if request.path != page_protocol.PRICES_PATH and not self._endpoint.accepts(page_protocol.request_key(request)):
             return error_response(HTTPStatus.FORBIDDEN, "this is for the reader's own page")
         if request.path == page_protocol.TABLETS_PATH:
             return self._manage_tablets(request.body)
-        besides = self._info
+        info = self._info
         if request.path == page_protocol.PRICES_PATH:
-            text = (
-                page_protocol.encode_prices(None) if besides is None else page_protocol.encode_prices(*besides.prices())
-            )
-        elif besides is None:
+            text = page_protocol.encode_prices(None) if info is None else page_protocol.encode_prices(*info.prices())
+        elif info is None:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this reader is closed")
         elif request.path == page_protocol.ABOUT_PATH:
-            text = page_protocol.encode_about(replace(besides.about(), tablets=self._tablets is not None))
+            text = page_protocol.encode_about(replace(info.about(), tablets=self._tablets is not None))
         else:
-            text = page_protocol.encode_receipts(await besides.receipts())
+            text = page_protocol.encode_receipts(await info.receipts())
         return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)
 
-    def _manage_tablets(self, wish: bytes) -> Response:
-        """Those that were let in, once the wish was carried out: `in` for a QR code, `out 3`, or nothing."""
+    def _manage_tablets(self, command: bytes) -> Response:
+        """List the paired tablets, after an optional command: `in` creates a QR code, and `out 3` unpairs tablet 3."""
         if self._tablets is None:
             return error_response(HTTPStatus.FORBIDDEN, "tablets are let in on the bar's own screen, with --tablets")
         qr = ""
-        match wish.split():
+        match command.split():
             case [b"in"]:
                 try:
                     qr = self._tablets.invite()
@@ -254,22 +239,27 @@ class PageServer:
                 self._tablets.unpair(int(number))
             case _:
                 pass
-        said = {"qr": qr, "tablets": [{"number": one.number, "since": one.since} for one in self._tablets.paired()]}
-        return Response(HTTPStatus.OK, JSON, json.dumps(said).encode("utf-8"), headers=PAGE_HEADERS)
+        response = {
+            "qr": qr,
+            "tablets": [{"number": tablet.number, "since": tablet.since} for tablet in self._tablets.paired()],
+        }
+        return Response(HTTPStatus.OK, JSON, json.dumps(response).encode("utf-8"), headers=PAGE_HEADERS)
 
-    async def _serve_websocket(self, stream: trio.abc.Stream, socket: WSConnection, key: str, behind: bytes) -> None:
+    async def _serve_websocket(
+        self, stream: trio.abc.Stream, socket: WSConnection, key: str, trailing_data: bytes
+    ) -> None:
         with trio.fail_after(SCREEN_REQUEST_S_MAX):
-            guest = await self._endpoint.admit(key)
+            browser = await self._endpoint.admit(key)
             await stream.send_all(socket.send(AcceptConnection()))
-            if guest is None:
+            if browser is None:
                 await stream.send_all(socket.send(CloseConnection(WRONG_KEY)))
                 return
-            if guest.new_key:
-                await stream.send_all(socket.send(TextMessage(json.dumps({"key": guest.new_key}))))
-        socket.receive_data(behind)
-        viewer = _Viewer(stream, socket, guest.number, self._say)
+            if browser.new_key:
+                await stream.send_all(socket.send(TextMessage(json.dumps({"key": browser.new_key}))))
+        socket.receive_data(trailing_data)
+        viewer = _Viewer(stream, socket, browser.number, self._translate)
         with self._registered(viewer):
-            await viewer.run(self._live, self._order)
+            await viewer.run(self._live, self._submit)
 
     @contextmanager
     def _registered(self, viewer: _Viewer) -> Iterator[None]:
@@ -283,55 +273,56 @@ class PageServer:
 
 
 class _Viewer:
-    """One page that is open somewhere; `tablet` is 0 for one on this machine."""
+    """The WebSocket of one open page. `tablet` is 0 for this machine's browser."""
 
-    def __init__(self, stream: trio.abc.Stream, socket: WSConnection, tablet: int, say: Callable[[str], str]) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, socket: WSConnection, tablet: int, translate: Callable[[str], str]
+    ) -> None:
         self._stream, self._socket, self.tablet = stream, socket, tablet
-        self._say = say
+        self._translate = translate
         self._sending = trio.Lock()
-        self._taken = trio.Event()
+        self._received = trio.Event()
         self._awaited = -1
-        self._leaves, self._why = trio.Event(), 0
-        self._way = page_protocol.TransitTimer()
+        self._close_requested, self._close_code = trio.Event(), 0
+        self._transit = page_protocol.TransitTimer()
 
-    def close(self, why: int) -> None:
-        """It may not look any more; `why` is the close code."""
-        self._why = why
-        self._leaves.set()
+    def close(self, code: int) -> None:
+        self._close_code = code
+        self._close_requested.set()
 
-    async def run(self, live: LiveScreen, order: Callable[[str], None]) -> None:
-        """Until the page goes, takes nothing any more, or says what no page of ours would say."""
+    async def run(self, live: LiveScreen, submit: Callable[[str], None]) -> None:
+        """Serve until the page disconnects, stops acknowledging states or violates the protocol."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._show, live)
             nursery.start_soon(self._close_on_request, nursery.cancel_scope)
-            await self._listen(live, order)
+            await self._listen(live, submit)
             nursery.cancel_scope.cancel()
 
     async def _show(self, live: LiveScreen) -> None:
-        """One state at a time: while the page has not taken it, what is over meanwhile is left out."""
-        async with aclosing(live.follow(tells_when_painted=True)) as states:
-            async for shown in states:
-                self._awaited, self._taken = shown.number, trio.Event()
+        """Send states stop-and-wait, skipping those that expire before the page acknowledges."""
+        async with aclosing(live.follow(reports_paint=True)) as states:
+            async for state in states:
+                self._awaited, self._received = state.number, trio.Event()
                 with trio.fail_after(SCREEN_SEND_S_MAX):
-                    await self._send(TextMessage(page_protocol.encode_state(shown, self._say)))
-                    await self._taken.wait()
+                    await self._send(TextMessage(page_protocol.encode_state(state, self._translate)))
+                    await self._received.wait()
 
     async def _close_on_request(self, scope: trio.CancelScope) -> None:
-        await self._leaves.wait()
+        await self._close_requested.wait()
         with trio.move_on_after(1):
-            await self._send(CloseConnection(self._why))
+            await self._send(CloseConnection(self._close_code))
         scope.cancel()
 
-    async def _listen(self, live: LiveScreen, order: Callable[[str], None]) -> None:
-        said = ""
+    async def _listen(self, live: LiveScreen, submit: Callable[[str], None]) -> None:
+        message = ""
         while True:
             for event in self._socket.events():
                 match event:
-                    case TextMessage(data=text) if len(said) + len(text) <= SCREEN_COMMAND_BYTES_MAX:
-                        said += text
+                    case TextMessage(data=text) if len(message) + len(text) <= SCREEN_COMMAND_BYTES_MAX:
+                        message += text
                         if event.message_finished:
-                            await self._on_message(said, live, order)
-                            said = ""
+                            await self._on_message(message, live, submit)
+                            message = ""
                     case Message():
                         await self._send(CloseConnection(CloseReason.MESSAGE_TOO_BIG))
                         return
@@ -347,16 +338,18 @@ class _Viewer:
                 return
             self._socket.receive_data(received)
 
-    async def _on_message(self, text: str, live: LiveScreen, order: Callable[[str], None]) -> None:
+    async def _on_message(self, text: str, live: LiveScreen, submit: Callable[[str], None]) -> None:
         match page_protocol.parse_page_message(text):
             case page_protocol.StateReceived(number=number):
                 if number == self._awaited:
-                    self._taken.set()
-            case page_protocol.StatePainted(number=number, ago_us=ago_us, sent_us=said_us):
-                live.on_painted(number, ago_us + self._way.delay_us(said_us, round(trio.current_time() * 1_000_000)))
+                    self._received.set()
+            case page_protocol.StatePainted(number=number, ago_us=ago_us, sent_us=sent_us):
+                live.on_painted(
+                    number, ago_us + self._transit.delay_us(sent_us, round(trio.current_time() * 1_000_000))
+                )
             case page_protocol.PageCommand(number=number, command=command):
                 if number == live.number:
-                    order(command)
+                    submit(command)
                 else:
                     await self._send(TextMessage(page_protocol.encode_missed(number)))
 

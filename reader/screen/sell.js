@@ -1,27 +1,27 @@
-// The side that sells: tabs, products, cups that come back, and Pay. Without a price list: the keypad, and Pay.
-import { em, make, one, put } from "./card.js";
-import { touches } from "./desk.js";
+// The selling view: category tabs, products, deposit returns and Pay. Without a price list, a keypad and Pay.
+import { em, createElement, query, setText } from "./card.js";
+import { onButton } from "./desk.js";
 import { more } from "./menus.js";
 import { TEXTS } from "./texts.js";
 
-const AT_ONCE = 12; // So many products need no tabs.
+const FAVOURITES = 12; // Up to this many products need no tabs.
 const TAB_MIN = 3, TAB_PAD = 1.1; // In rem.
 
-// Nothing where there are many, or nobody counts. It can be sold all the same: staff see what is there.
+// The note for low stock. A sold-out product can still be sold, because staff can see the real stock.
 const fewLeft = (number) => (number === undefined ? "" : number ? TEXTS.left(number) : TEXTS.soldOut);
 
 export function sellKeys(app) {
-  const { desk } = app, tabs = one(".tabs"), bar = one(".sell");
-  let page = ""; // The tab that is up.
+  const { desk } = app, tabs = query(".tabs"), bar = query(".sell");
+  let page = ""; // The selected tab.
 
-  // Each tab has its name and what is on it.
+  // Map each tab's name to its products.
   function pages() {
     const { sold, often, deposits } = app.prices, kinds = new Map();
     for (const product of sold) kinds.set(product.kind || TEXTS.other, [...(kinds.get(product.kind || TEXTS.other) ?? []), product]);
-    const made = new Map(sold.length <= AT_ONCE || kinds.size < 2 ? [[TEXTS.all, sold]] : [[TEXTS.often, often], ...kinds]);
-    if (sold.length > AT_ONCE && kinds.size < 2) made.set(TEXTS.often, often);
-    if (deposits.length > 1) made.set(TEXTS.backs, deposits);
-    return made;
+    const byTab = new Map(sold.length <= FAVOURITES || kinds.size < 2 ? [[TEXTS.all, sold]] : [[TEXTS.often, often], ...kinds]);
+    if (sold.length > FAVOURITES && kinds.size < 2) byTab.set(TEXTS.often, often);
+    if (deposits.length > 1) byTab.set(TEXTS.backs, deposits);
+    return byTab;
   }
 
   const isBacks = (name) => name === TEXTS.backs && app.prices.deposits.length > 1;
@@ -31,13 +31,13 @@ export function sellKeys(app) {
     return {
       name: back ? TEXTS.back(product.name) : product.name,
       data: app.money(back ? -product.price : order.price(product, minute)),
-      few: () => (back ? "" : fewLeft(app.about.left?.[product.number])),
-      many: () => (back ? app.order.back : app.order.goods).get(product) ?? 0,
+      stockNote: () => (back ? "" : fewLeft(app.about.left?.[product.number])),
+      quantity: () => (back ? app.order.back : app.order.goods).get(product) ?? 0,
       act: () => { app.order.add(product, app.about.minute, { back }); app.typed(); },
     };
   }
 
-  // Tabs that have no room are keys on a page of their own.
+  // Tabs that do not fit go into an overflow menu.
   function drawTabs(all) {
     const rem = parseFloat(getComputedStyle(document.documentElement).fontSize), room = tabs.clientWidth;
     const wide = (name) => Math.max(TAB_MIN * rem, em(name) * rem * 1.07 + TAB_PAD * rem);
@@ -48,7 +48,7 @@ export function sellKeys(app) {
       shown = names.filter((name) => (left -= wide(name)) >= 0);
     }
     const rest = names.filter((name) => !shown.includes(name));
-    const tab = (name, data, isUp) => make("button", { type: "button", role: "tab", textContent: name, ariaSelected: String(isUp), dataset: data });
+    const tab = (name, data, isUp) => createElement("button", { type: "button", role: "tab", textContent: name, ariaSelected: String(isUp), dataset: data });
     tabs.replaceChildren(
       ...shown.map((name) => tab(name, { page: name }, name === page)),
       ...(rest.length ? [tab(rest.includes(page) ? page : TEXTS.all, { rest: "" }, rest.includes(page))] : []),
@@ -77,7 +77,7 @@ export function sellKeys(app) {
     drawBar();
   }
 
-  // What changes with each touch, and nothing else.
+  // Update quantities and tab markers without a new layout.
   function count() {
     if (!app.hasPrices || desk.isOpen) return;
     desk.grid.refresh();
@@ -85,13 +85,13 @@ export function sellKeys(app) {
     for (const tab of tabs.children) tab.classList.toggle("has", kinds.has(tab.dataset.page ?? "") || (tab.dataset.rest !== undefined && tabs.rest.some((name) => kinds.has(name))));
   }
 
-  // The buttons below: made with the price list, and changed in place from then on.
+  // Build the bottom bar for a price list. drawBar() then updates it in place.
   function makeBar() {
     const { prices, hasPrices } = app, [deposit] = prices.deposits, several = prices.deposits.length > 1;
-    const key = (what, className, ...inside) => make("button", { type: "button", className, dataset: { do: what } }, ...inside);
-    const span = (textContent = "") => make("span", { textContent });
+    const key = (action, className, ...children) => createElement("button", { type: "button", className, dataset: { do: action } }, ...children);
+    const span = (textContent = "") => createElement("span", { textContent });
     const buttons = hasPrices ? [
-      ...(deposit ? [key("cup", "key", span(several ? TEXTS.backs : TEXTS.back(deposit.name)), make("data", { textContent: several ? "" : app.money(-deposit.price) }), make("b"))] : []),
+      ...(deposit ? [key("cup", "key", span(several ? TEXTS.backs : TEXTS.back(deposit.name)), createElement("data", { textContent: several ? "" : app.money(-deposit.price) }), createElement("b"))] : []),
       ...(prices.away ? [key("place", "either", span(TEXTS.here), span(TEXTS.away))] : []),
     ] : [key("void", "", TEXTS.takeBack), key("more", "", TEXTS.more)];
     bar.style.setProperty("--beside", buttons.length);
@@ -99,31 +99,31 @@ export function sellKeys(app) {
   }
 
   function drawBar() {
-    if (!bar.children.length) return; // The reader has not said yet what is sold.
-    const { order, hasPrices, sells } = app, button = (what) => bar.querySelector(`[data-do=${what}]`);
+    if (!bar.children.length) return; // The price list has not arrived yet.
+    const { order, hasPrices, sells } = app, button = (action) => bar.querySelector(`[data-do=${action}]`);
     const total = hasPrices ? order.total : Number(desk.typed), any = hasPrices ? !order.isEmpty : total > 0;
-    const go = button("pay"), cup = button("cup"), place = button("place"), takesBack = button("void");
-    const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.sellsBy === "topup" ? TEXTS.topUp : TEXTS.pay;
-    put(go.firstChild, word);
-    put(go.lastChild, !any ? "" : hasPrices ? app.money(Math.abs(total)) : desk.amount);
+    const go = button("pay"), cup = button("cup"), place = button("place"), voidButton = button("void");
+    const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.orderCommand === "topup" ? TEXTS.topUp : TEXTS.pay;
+    setText(go.firstChild, word);
+    setText(go.lastChild, !any ? "" : hasPrices ? app.money(Math.abs(total)) : desk.amount);
     go.disabled = !(sells && any);
     go.classList.toggle("lit", sells && any);
     if (cup) {
-      const back = [...order.back.values()].reduce((sum, many) => sum + many, 0);
-      put(cup.lastChild, back ? String(back) : "");
+      const back = [...order.back.values()].reduce((sum, quantity) => sum + quantity, 0);
+      setText(cup.lastChild, back ? String(back) : "");
       cup.classList.toggle("lit", back > 0);
     }
     if (place) [...place.children].forEach((name, n) => { name.ariaCurrent = order.away === !!n ? "true" : null; });
-    if (takesBack) takesBack.disabled = !app.state.choices.includes("void");
+    if (voidButton) voidButton.disabled = !app.state.choices.includes("void");
   }
 
-  touches(tabs, ({ dataset }) => {
+  onButton(tabs, ({ dataset }) => {
     if ("more" in dataset) return more(app);
     if ("rest" in dataset) return desk.menu(TEXTS.all, () => tabs.rest.map((name) => ({ name, act: () => { page = name; desk.close(); } })));
     page = dataset.page;
     list();
   });
-  touches(bar, ({ dataset }) => {
+  onButton(bar, ({ dataset }) => {
     const { order, prices } = app;
     if (dataset.do === "pay") return app.pay();
     if (dataset.do === "more") return more(app);

@@ -1,4 +1,4 @@
-// What is heard with a verdict.
+// Sounds for tap results.
 
 // [Hz, starts at, lasts] in seconds: up for paid, low and long for declined, three short ones for "hold it again".
 const TONES = {
@@ -24,8 +24,7 @@ export function play(name) {
   }
 }
 
-// Browsers are silent until somebody touched the page, unless they were told otherwise (docs/OPERATING.md). A finger counts
-// when it is lifted. `changed(isSilent)` is told.
+// By default browsers block audio until the first completed touch or key press. Calls `changed(isSilent)`.
 export function watchSound(changed) {
   const tell = () => changed(audio.state !== "running");
   audio.addEventListener("statechange", tell);

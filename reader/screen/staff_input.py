@@ -1,4 +1,4 @@
-"""What staff type or touch goes where it belongs: to the register, or to the counter as an order."""
+"""Routing of staff input to the register (drawer, receipts) or to the checkout (orders, payments)."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
+from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
-from reader.display.panel_parts import Choice
+from reader.messages import type_or_touch
+from reader.payments.handler import Pay
+from reader.payments.table import HANDLERS
 from reader.register.commands import Register, RegisterReply, minute_now
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
@@ -20,68 +23,66 @@ from reader.register.reissue import parse_account_command
 from reader.screen.command_parser import normalise_command, parse_command
 from reader.screen.displays import DisplayGroup, LineDisplay
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
-from reader.tap.events import InvalidCommand, PayCard, PayCash, PayVoucher
+from reader.tap.events import InvalidCommand
 
 SAME_AGAIN: Final = "same"
-_LISTED: Final = re.compile(r"@\S+ ")
-"""The list that a page shows, and the minute."""
+_PRICE_LIST_PIN: Final = re.compile(r"@\S+ ")
+"""The part of a page's order that fixes the price list and the minute."""
 
 
 class StaffInput:
-    """One reader's. `takes` says what may pay besides wristbands."""
-
     def __init__(
         self,
         device: Device,
         register: Register,
         lines: LineDisplay,
         displays: DisplayGroup,
-        counter: trio.MemorySendChannel[Command],
-        takes: Callable[[], tuple[Choice, ...]],
+        checkout: trio.MemorySendChannel[Command],
+        offered_payments: Callable[[], tuple[str, ...]],
         fiscal: FiscalDeadline,
     ) -> None:
         self._device, self._register, self._lines, self._displays = device, register, lines, displays
-        self._counter, self._takes = counter, takes
+        self._checkout, self._offered_payments = checkout, offered_payments
         self._fiscal = fiscal
         self._quota = SalesQuota(device)
         self._last_order = ""
 
     async def handle_line(self, line: str) -> None:
-        """Carry out one line. What cannot be meant ends the order that waits; what the register cannot do does not."""
+        """Execute one command. An invalid command ends the armed order; a failed register command does not."""
         if normalise_command(line) == CLOCK_WAS_WRONG:
             self._displays.show_reply(self._fiscal.clock_was_wrong())
             return
         if normalise_command(line) == SAME_AGAIN:
             if not self._last_order:
-                self._displays.show_rejection("nothing was ordered here yet that could be the same again")
+                self._displays.show_rejection(_("there is no earlier order to repeat"))
                 return
             line = self._last_order
         try:
-            done = await self._run_register_command(normalise_command(line))
+            result = await self._run_register_command(normalise_command(line))
         except LocalError as error:
-            self._displays.show_rejection(str(error))
+            self._displays.show_rejection(message_of(error))
             return
-        if isinstance(done, RegisterReply):
-            self._displays.show_reply(done)
+        if isinstance(result, RegisterReply):
+            self._displays.show_reply(result)
             return
-        command = done or await self._parse(line)
-        if (why := self._quota_obstacle(command) or self._obstacle(command)) is not None:
-            self._displays.show_rejection(why)
+        command = result or await self._parse(line)
+        if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
+            self._displays.show_rejection(obstacle)
             return
         if isinstance(command, NewOrder):
             if command.products is not None:
-                self._last_order = _LISTED.sub("", line)  # At today's prices.
+                self._last_order = _PRICE_LIST_PIN.sub("", line)  # `same` uses current prices.
             command = replace(command, cashier=self._register.cashier)
             if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
                 self._displays.show_reply(urgent)
-        await self._counter.send(command)
+        await self._checkout.send(command)
 
     async def _run_register_command(self, line: str) -> RegisterReply | RefundOrder | None:
-        """After all that was typed before: a report has the sale that was typed a moment ago."""
+        """Run a register command after all earlier commands, so that a report includes the sale just entered."""
         if not self._register.handles(line):
             return None
         reached = trio.Event()
-        await self._counter.send(Barrier(reached))
+        await self._checkout.send(Barrier(reached))
         await reached.wait()
         return await self._register.execute(line)
 
@@ -92,27 +93,26 @@ class StaffInput:
                 line, self._lines.currency, device.views.catalogue, minute_now()
             )
         except LocalError as error:
-            return InvalidCommand(str(error))
+            return InvalidCommand(message_of(error))
 
     def _quota_obstacle(self, command: Command) -> str | None:
         match command:
             case NewOrder() | RefundOrder() | VoidLastSale():
                 return self._quota.order_obstacle()
-            case PayCash() | PayCard() | PayVoucher():
+            case Pay(method=method) if not HANDLERS[method].uses_antenna:  # The tap machine checks taps.
                 return self._quota.payment_obstacle()
             case _:
                 return None
 
     def _obstacle(self, command: Command) -> str | None:
-        """Why this cannot be done before something else was."""
+        """Return the precondition that the command lacks, as a message, or None."""
         match command:
             case NewOrder(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
                 return closed
             case NewOrder(operation=Operation.SALE) if self._register.needs_sign_in:
-                return "nobody is signed in here: type 'sign in' and your PIN, then ring it up again"
-            case PayCash() if Choice.CASH not in self._takes():
-                return "the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'"
-            case PayCard() if Choice.CARD not in self._takes():
-                return "no card terminal is set up here: card_terminal in device.toml, or --card-terminal"
+                text = _("nobody is signed in here: {sign_in} and your PIN, then ring it up again")
+                return text.format(sign_in=type_or_touch("type 'sign in'", _("More, then Sign in")))
+            case Pay(method=method) if HANDLERS[method].command not in self._offered_payments():
+                return HANDLERS[method].unavailable_text or None
             case _:
                 return None

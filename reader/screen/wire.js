@@ -1,23 +1,23 @@
-// The page's connection to the reader, and what is asked of it besides (reader/screen/page_protocol.py).
+// The WebSocket and JSON requests to the reader (reader/screen/page_protocol.py).
 
 const WRONG_KEY = 4403, ANOTHER_VIEWER = 4409;
 const RETRY_MS = 500, GRACE_MS = 2000;
 
-// The bar's own screen has its key behind the # of the address, where it is sent to nobody. A tablet has the secret of a QR
-// code there, gets a key for it, and keeps that one.
+// The bar's screen has its key in the URL fragment. A tablet arrives with a one-time secret there, and exchanges it for
+// a key that it stores.
 let key = location.hash.slice(1) || localStorage.getItem("key") || "";
 
-function keep(own) {
-  key = own;
-  localStorage.setItem("key", own);
+function storeKey(newKey) {
+  key = newKey;
+  localStorage.setItem("key", newKey);
   history.replaceState(null, "", location.pathname);
 }
 
-// `hear(state)` is called with each state, `missed()` where an answer came too late, and `alone(why)` with "wrongKey",
-// "elsewhere" or "noReader" where there is no reader.
+// Calls `onState(state)` for each state, `missed()` when a command came too late, and `onDisconnect(reason)` with
+// "wrongKey", "elsewhere" or "noReader".
 export class Wire {
-  constructor({ hear, missed, alone }) {
-    Object.assign(this, { hear, missed, alone });
+  constructor({ onState, missed, onDisconnect }) {
+    Object.assign(this, { onState, missed, onDisconnect });
     this.connect();
   }
 
@@ -25,27 +25,27 @@ export class Wire {
     const socket = new WebSocket(`${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/live?${key}`);
     this.socket = socket;
     socket.onmessage = ({ data }) => {
-      const said = JSON.parse(data);
-      if ("missed" in said) return this.missed();
-      if ("key" in said) return keep(said.key);
-      this.number = said.number;
-      this.hear(said);
-      this.send(`taken ${said.number}`);
-      // Where the browser does not say when it was seen: the first frame has the change in it, and is done by the second.
-      if (!paints) requestAnimationFrame(() => requestAnimationFrame(() => this.painted(said.number, performance.now())));
-      // A reader that stands still must not leave a green light on.
+      const message = JSON.parse(data);
+      if ("missed" in message) return this.missed();
+      if ("key" in message) return storeKey(message.key);
+      this.number = message.number;
+      this.onState(message);
+      this.send(`taken ${message.number}`);
+      // Without Element Timing, assume that the change is painted by the second animation frame.
+      if (!hasElementTiming) requestAnimationFrame(() => requestAnimationFrame(() => this.painted(message.number, performance.now())));
+      // A frozen reader must not leave a green light on.
       clearTimeout(this.overdue);
-      if (said.ms) this.overdue = setTimeout(() => socket.close(), said.ms + GRACE_MS);
+      if (message.ms) this.overdue = setTimeout(() => socket.close(), message.ms + GRACE_MS);
     };
     socket.onclose = ({ code }) => {
       clearTimeout(this.overdue);
-      if (code === WRONG_KEY) return this.alone("wrongKey");
+      if (code === WRONG_KEY) return this.onDisconnect("wrongKey");
       if (code === ANOTHER_VIEWER) {
-        this.alone("elsewhere");
+        this.onDisconnect("elsewhere");
         addEventListener("pointerdown", () => this.connect(), { once: true });
         return;
       }
-      this.alone("noReader");
+      this.onDisconnect("noReader");
       setTimeout(() => this.connect(), RETRY_MS);
     };
   }
@@ -54,7 +54,7 @@ export class Wire {
     if (this.socket.readyState === WebSocket.OPEN) this.socket.send(text);
   }
 
-  // Staff's answer to what is shown.
+  // Send a command for the displayed state.
   do(command) {
     this.send(`do ${this.number} ${command}`);
   }
@@ -65,21 +65,20 @@ export class Wire {
   }
 }
 
-// The compositor's own time of the first frame that has a new word in it (W3C Element Timing), told as microseconds ago.
-const paints = "PerformanceElementTiming" in window;
-export function tellWhenPainted(wire) {
-  if (!paints) return;
+// Report the compositor's time for the first frame that shows a new title (W3C Element Timing).
+const hasElementTiming = "PerformanceElementTiming" in window;
+export function reportPaints(wire) {
+  if (!hasElementTiming) return;
   new PerformanceObserver((list) => {
     for (const { identifier, renderTime } of list.getEntries()) if (identifier) wire.painted(identifier, renderTime);
   }).observe({ type: "element" });
 }
 
-// Prices, what is on top of the page, or the last receipts; null where the reader does not answer. `wish` is something that
-// it shall do first.
-export async function ask(path, wish) {
+// GET a JSON route, or POST `payload` to it. Return null on any failure.
+export async function fetchJson(path, payload) {
   try {
-    const answer = await fetch(path, { headers: { "x-tapmesh-key": key }, ...(wish ? { method: "POST", body: wish } : {}) });
-    return answer.ok ? await answer.json() : null;
+    const response = await fetch(path, { headers: { "x-tapmesh-key": key }, ...(payload ? { method: "POST", body: payload } : {}) });
+    return response.ok ? await response.json() : null;
   } catch {
     return null;
   }

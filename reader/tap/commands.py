@@ -11,49 +11,49 @@ import trio
 from mesh.core.kinds import Operation
 from reader.orders.order import CheckoutOrder
 from reader.orders.pricing import PricedOrder
+from reader.payments.handler import Pay
 from reader.tap import events
 
 
 @dataclass(frozen=True, slots=True)
 class NewOrder:
-    """Staff rings up an order; its tap id is minted when it is taken."""
+    """An order that staff entered. The tap loop turns it into a :class:`reader.orders.intent.Basket` with a tap id."""
 
     operation: Operation
     amount_minor: int
     about: bytes = b""
     card: bytes = b""
     note: str = ""
-    """As in :class:`reader.orders.intent.Basket`."""
     products: PricedOrder | None = None
-    """What is sold by the price list."""
+    """The items, if the order was entered from the price list."""
     cashier: int = 0
-    """Who rang it up, by their number in the venue's list of staff."""
+    """The cashier's number in the venue's staff list."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoidLastSale:
-    """Staff takes back the last sale of this reader."""
+    """Refund this reader's last sale."""
 
 
 @dataclass(frozen=True, slots=True)
 class Barrier:
-    """Nothing for the counter: `reached` is set once all that was asked of it before is done."""
+    """A marker whose `reached` event is set once all earlier commands have been processed."""
 
     reached: trio.Event
 
 
 @dataclass(frozen=True, slots=True)
 class RefundOrder:
-    """Staff takes back what this says, of an earlier sale."""
+    """Refund all or part of an earlier sale."""
 
     order: CheckoutOrder
 
 
 @dataclass(frozen=True, slots=True)
 class BankCardResult:
-    """What the card terminal answered to the request with this number."""
+    """The card terminal's result for the request with this sequence number."""
 
-    result: events.CardCharged | events.CardNotCharged | events.CardResultUnknown
+    result: events.TerminalResult
     request: int
 
 
@@ -66,10 +66,7 @@ Command: TypeAlias = (
     | events.Served
     | events.NotServed
     | events.InvalidCommand
-    | events.PayCash
-    | events.PayCard
-    | events.PayWristband
-    | events.PayVoucher
+    | Pay
     | events.CardCharged
     | events.CardNotCharged
     | BankCardResult
@@ -77,12 +74,10 @@ Command: TypeAlias = (
 
 
 class Display(Protocol):
-    """Where screens go."""
-
     def show(self, screen: events.Screen, stages_ms: Mapping[str, float]) -> None:
-        """Show it now; it has been seen when this returns. Stages are those of the tap so far, in order."""
+        """Display a screen, which counts as seen on return. `stages_ms` has the tap's stage durations so far."""
         ...
 
     def show_foreign_tag(self, reason: str) -> None:
-        """Something else than a wristband of ours is on the reader."""
+        """Report that the tag on the reader is not a usable wristband."""
         ...

@@ -1,4 +1,4 @@
-"""What can happen to a tap (events), what must then be done (effects), and what is seen (screens)."""
+"""Inputs (events) and outputs (effects) of the tap machine, and the screens that its `Show` effect carries."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from mesh.core.online_check import CheckRequest
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
+from reader.payments.handler import Pay, PaymentNotice
 from reader.wristbands.authorisation import PresentedWristband, TapRefusal
 from reader.wristbands.statement import EMPTY_STATEMENT, MiniStatement
 
@@ -19,14 +20,14 @@ from reader.wristbands.statement import EMPTY_STATEMENT, MiniStatement
 
 @dataclass(frozen=True, slots=True)
 class Arm:
-    """Staff rang up an order; it waits for a wristband, in place of the one that waited before."""
+    """Staff entered an order. It replaces any order that was waiting for a wristband."""
 
     basket: Basket
 
 
 @dataclass(frozen=True, slots=True)
 class WristbandRead:
-    """A wristband is on the reader and both slots were read; `began_us` is when sensing it began."""
+    """Both slots of a wristband were read. `began_us` is the start of the poll that detected it."""
 
     presented: PresentedWristband
     began_us: int
@@ -34,14 +35,14 @@ class WristbandRead:
 
 @dataclass(frozen=True, slots=True)
 class IntentDurable:
-    """The intent, sealed, survives a power cut."""
+    """The intent, with its signed record, is on disk."""
 
     opened: OpenIntent
 
 
 @dataclass(frozen=True, slots=True)
 class SlotWritten:
-    """The chip acknowledged the write; that alone proves nothing."""
+    """The chip acknowledged the write. Only reading back proves that it succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,165 +54,115 @@ class SlotRead:
 
 @dataclass(frozen=True, slots=True)
 class WristbandLost:
-    """The wristband stopped answering during a write or a read back: it may show either state."""
+    """The wristband stopped responding during a write or read-back, so it may hold either record."""
 
 
 @dataclass(frozen=True, slots=True)
 class CommitDurable:
-    """The TAP entry survives a power cut; only now may anything be green."""
+    """The TAP entry is on disk."""
 
 
 @dataclass(frozen=True, slots=True)
 class AbortDurable:
-    """The ABORT entry survives a power cut."""
+    """The ABORT entry is on disk."""
 
 
 @dataclass(frozen=True, slots=True)
 class GreenShown:
-    """The green light was on: the tap is over."""
+    """The green screen was displayed, which ends the tap."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cancel:
-    """Staff gave the order up."""
+    """Staff cancelled the order."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoidLast:
-    """Staff takes back the last sale of this reader; `tap_id` was minted for the void."""
+    """Staff void this reader's last sale. `tap_id` is a fresh id for the void."""
 
     tap_id: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """Staff answers: the goods of the unfinished tap were handed out (or: the PAID notice was seen)."""
+    """Staff confirm that the goods of a torn tap were handed over, or acknowledge a PAID notice."""
 
 
 @dataclass(frozen=True, slots=True)
 class NotServed:
-    """Staff answers: they were not."""
+    """Staff state that the goods of a torn tap were not handed over."""
 
 
 @dataclass(frozen=True, slots=True)
 class InvalidCommand:
-    """Staff typed something that cannot be meant, and `why` says why not. It ends the order that waits."""
+    """Staff typed an invalid command, which ends the armed order."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class OrderTimedOut:
-    """The order that waits has done so for longer than its guest would."""
-
-
-@dataclass(frozen=True, slots=True)
-class PayCash:
-    """The order is paid in cash, or given back. `handed_minor` is what the guest gave; None: just what is due."""
-
-    handed_minor: int | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class PayCard:
-    """The order is paid with a bank card, or given back on it."""
-
-
-@dataclass(frozen=True, slots=True)
-class PayWristband:
-    """A wristband pays the order after all, or so much of it; None: all."""
-
-    amount_minor: int | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class PayVoucher:
-    """A paper voucher pays the order, or so much of it; or what it paid goes back on it.
-
-    `number` is its digits; empty: the one that staff was asked about.
-    """
-
-    number: str = ""
+    """The armed or declined order has expired."""
 
 
 @dataclass(frozen=True, slots=True)
 class CardCharged:
-    """The card terminal took the money, or gave it back: it says so itself, or staff reads it there."""
+    """The card payment or refund succeeded, according to the terminal or to staff."""
 
     reference: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class CardNotCharged:
-    """It did not. `why` is for staff, behind "The card was not charged: "."""
+    """The card payment failed. `reason` completes the sentence "The card was not charged: "."""
 
     reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class CardResultUnknown:
-    """It does not say, or nobody waits for it any more."""
+    """The terminal gave no clear result."""
 
 
-Event: TypeAlias = (
-    Arm
-    | WristbandRead
-    | IntentDurable
-    | SlotWritten
-    | SlotRead
-    | WristbandLost
-    | CommitDurable
-    | AbortDurable
-    | GreenShown
-    | Cancel
-    | VoidLast
-    | Served
-    | NotServed
-    | InvalidCommand
-    | OrderTimedOut
-    | PayCash
-    | PayCard
-    | PayWristband
-    | PayVoucher
-    | CardCharged
-    | CardNotCharged
-    | CardResultUnknown
-)
+StaffEvent: TypeAlias = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
+TerminalResult: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
+_Completion: TypeAlias = IntentDurable | SlotWritten | SlotRead | CommitDurable | AbortDurable | GreenShown
+Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | _Completion
 
 # --- Screens ----------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Green:
-    """Paid: serve. Shown only after the TAP entry was durable."""
+    """A successful tap. Shown only after its TAP entry is durable."""
 
     intent: Intent
     balance_minor: int
     ms: float
-    """From sensing the wristband to the durable entry."""
+    """Time from detecting the wristband to the durable entry."""
     already_paid: bool
-    """The entry was there before this presentation (a restart, a torn tap): nothing was charged just now."""
+    """True if the tap was committed before this presentation, so nothing was charged now."""
 
 
 @dataclass(frozen=True, slots=True)
 class Red:
-    """Declined; `order` is `None` when a wristband was only looked at."""
+    """A decline. `basket` is None if the wristband was presented without an order."""
 
     card: bytes
     basket: Basket | None
     refusal: TapRefusal
     account: MiniStatement = EMPTY_STATEMENT
-    """At a till, of a wristband that is of no use any more: the money that a new one can have."""
+    """The account of an unusable wristband, if this device is a till that can reissue it."""
     available_minor: int = 0
-    """What is on it, where that is less than the order and could pay a part."""
+    """The balance, if it is too low for the order but could pay a part."""
 
 
 class TapNotice(Enum):
-    """Things staff must know that are neither green nor red."""
+    """Kinds of amber screen. The values appear in JSON output; :mod:`reader.display.notices` has the texts."""
 
     ARMED = "armed"
     STILL_ARMED = "still_armed"
-    """The end of another order was shown since; this one still waits."""
     TAKE_AWAY = "take_away"
     WAITED_TOO_LONG = "waited_too_long"
     CANCELLED = "cancelled"
@@ -235,46 +186,28 @@ class TapNotice(Enum):
     CHECK_ANSWERED = "check_answered"
     CHECK_UNANSWERED = "check_unanswered"
     STILL_TO_PAY = "still_to_pay"
-    """A part is paid; a wristband, cash or a card pays the rest."""
     FINISH_FIRST = "finish_first"
-    """A part of an order is paid, or given back: the next one waits until it is over."""
     NOTHING_TO_PAY = "nothing_to_pay"
-    ONLY_CASH = "only_cash"
-    ONLY_CARD = "only_card"
-    """It goes back on what paid it."""
-    ONLY_VOUCHER = "only_voucher"
-    ONLY_WRISTBAND = "only_wristband"
     AT_TERMINAL = "at_terminal"
     ASK_TERMINAL = "ask_terminal"
-    """Only the card terminal knows whether the card was charged, and staff reads it there."""
     CARD_NOT_CHARGED = "card_not_charged"
     SOLD_BEFORE_RESTART = "sold_before_restart"
-    """For cash or a card, and nobody saw that it was: staff must not take the money again."""
     CHARGED_AFTER_ALL = "charged_after_all"
-    """Staff had said that it was not."""
-    VOUCHER_DIGITS = "voucher_digits"
-    """So many digits were typed, and a voucher's number has others."""
-    NO_VOUCHER = "no_voucher"
-    """Mistyped, invented, or of another event."""
-    VOUCHER_UNCHECKED = "voucher_unchecked"
-    """This device has no key yet to tell."""
-    VOUCHER_USED = "voucher_used"
-    VOUCHER_PAYS_ALREADY = "voucher_pays_already"
-    VOUCHER_WORTH_MORE = "voucher_worth_more"
-    """The guest would lose the rest: staff says first that it is taken all the same."""
     TOO_MANY_PARTS = "too_many_parts"
     PART_CREDITED = "part_credited"
-    """What was paid of an order is the guest's again: the ledger has it, the wristband not yet."""
+
+
+AnyNotice: TypeAlias = TapNotice | PaymentNotice
 
 
 @dataclass(frozen=True, slots=True)
 class PreviousOrder:
-    """What became of the order that staff dealt with before."""
+    """The order that a command displaced."""
 
     ended: Basket | None = None
-    """It waited, and does so no more. It was charged to no wristband."""
+    """An order that was disarmed without being charged."""
     unfinished: Intent | None = None
-    """Its wristband may show it already, and ends it when it is held here again."""
+    """A torn tap, which is resolved when its wristband is presented again."""
 
 
 NO_PREVIOUS_ORDER: Final = PreviousOrder()
@@ -284,29 +217,26 @@ NO_PREVIOUS_ORDER: Final = PreviousOrder()
 class Amber:
     """A notice about one order."""
 
-    notice: TapNotice
+    notice: AnyNotice
     tap_id: bytes = b""
     operation: Operation | None = None
     amount_minor: int = 0
     previous: PreviousOrder = NO_PREVIOUS_ORDER
     note: str = ""
-    """As in the basket; of a card that was not charged: why; of a voucher: how many digits, where and when it was used,
-    or what it is worth."""
+    """Detail for the notice's text, such as the basket's note or the reason why a card was declined."""
     order: CheckoutOrder | None = None
-    """Where a part is paid: all that is known of the order."""
+    """The whole order, if it already has payments."""
 
 
 @dataclass(frozen=True, slots=True)
 class CommandRejected:
-    """What staff typed cannot be meant, and was not done."""
-
     reason: str
     previous: PreviousOrder = NO_PREVIOUS_ORDER
 
 
 @dataclass(frozen=True, slots=True)
 class Balance:
-    """No order was waiting: what the wristband holds."""
+    """The balance of a wristband that was presented without an order."""
 
     card: bytes
     seq: int
@@ -316,34 +246,33 @@ class Balance:
 
 @dataclass(frozen=True, slots=True)
 class OrderSettled:
-    """Paid, or given back, with something else than one wristband: shown once the SALE entry was durable."""
+    """A sale or refund whose last payment was not a tap. Shown only after its SALE entry is durable."""
 
     order: CheckoutOrder
     tendered_minor: int = 0
-    """Cash that the guest gave for the last part; 0 where nobody said."""
+    """Cash tendered for the last payment; 0 if staff entered no amount."""
     receipt: int = 0
 
     @property
     def change_minor(self) -> int:
-        """Cash that the guest gets back."""
         return max(0, self.tendered_minor - self.order.payments[-1].amount_minor) if self.order.payments else 0
 
 
 Screen: TypeAlias = Green | Red | Amber | CommandRejected | Balance | OrderSettled
 
-# --- Effects ----------------------------------------------------------------------------------------------------
+# --- Effects: those that name no response event need none ---
 
 
 @dataclass(frozen=True, slots=True)
 class StoreIntent:
-    """Seal the draft's record, make the intent durable, answer :class:`IntentDurable`."""
+    """Sign the draft's record and store the intent. Respond with :class:`IntentDurable`."""
 
     draft: IntentDraft
 
 
 @dataclass(frozen=True, slots=True)
 class WriteSlot:
-    """Write these bytes, over zeros if it `erases` first; answer :class:`SlotWritten` or :class:`WristbandLost`."""
+    """Write a slot, zeroing it first if `erases`. Respond with :class:`SlotWritten` or :class:`WristbandLost`."""
 
     slot: int
     data: bytes
@@ -352,35 +281,35 @@ class WriteSlot:
 
 @dataclass(frozen=True, slots=True)
 class ReadBack:
-    """Read the slot; answer :class:`SlotRead` or :class:`WristbandLost`."""
+    """Read a slot. Respond with :class:`SlotRead` or :class:`WristbandLost`."""
 
     slot: int
 
 
 @dataclass(frozen=True, slots=True)
 class CommitEntry:
-    """Append the TAP entry of this intent, and mark it as committed; answer :class:`CommitDurable`."""
+    """Append the TAP entry and mark the intent as committed. Respond with :class:`CommitDurable`."""
 
     intent: Intent
 
 
 @dataclass(frozen=True, slots=True)
 class AbortEntry:
-    """Append the ABORT entry of this intent, and forget it; answer :class:`AbortDurable`."""
+    """Append the ABORT entry and delete the intent. Respond with :class:`AbortDurable`."""
 
     intent: Intent
 
 
 @dataclass(frozen=True, slots=True)
 class DropIntent:
-    """Forget the stored intent; no answer."""
+    """Delete the stored intent."""
 
     tap_id: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class RequestOnlineCheck:
-    """Ask the settlement service about a wristband, for the sake of this order; no answer to the machine."""
+    """Ask the settlement service about a wristband, on behalf of the order with this tap id."""
 
     request: CheckRequest
     tap_id: bytes
@@ -388,34 +317,30 @@ class RequestOnlineCheck:
 
 @dataclass(frozen=True, slots=True)
 class RecordSale:
-    """Append the SALE entry of an order that needs no tap any more, and keep it until that was seen; no answer."""
+    """Append the SALE entry of a settled order, and save the order until it has been displayed."""
 
     order: CheckoutOrder
 
 
 @dataclass(frozen=True, slots=True)
 class SaveOrder:
-    """Keep an order of which a part is paid, or may be; None: forget it. No answer."""
+    """Store the partially paid order, or delete it if `saved` is None."""
 
     saved: SavedOrder | None
 
 
 @dataclass(frozen=True, slots=True)
 class AbortOrder:
-    """Append an ABORT entry for each wristband that paid a part, and keep the order until staff has seen what is to be
-    handed back; no answer."""
+    """Append an ABORT entry for each wristband payment, and save the order until its cancellation is displayed."""
 
     order: CheckoutOrder
     torn_voids: tuple[Intent, ...]
-    """Taps that were to put it back onto the wristbands: they are given up too."""
+    """Torn attempts to void those payments, which are aborted too."""
 
 
 @dataclass(frozen=True, slots=True)
 class RefundInLedger:
-    """Give back in the ledger what was last given back of an order, for the wristband is gone; no answer.
-
-    Where that was all of it, append the SALE entry too.
-    """
+    """Make the order's latest refund by aborting the original tap. Append the SALE entry if that settles it."""
 
     order: CheckoutOrder
     torn_voids: tuple[Intent, ...]
@@ -423,19 +348,16 @@ class RefundInLedger:
 
 @dataclass(frozen=True, slots=True)
 class RequestCardPayment:
-    """Have the card terminal take this much, or give it back where it is less than nothing.
-
-    Answered when it says something, while other things go on, by :class:`CardCharged` and its like.
-    """
+    """Start a card payment, or a refund if negative. A :data:`TerminalResult` arrives asynchronously."""
 
     amount_minor: int
     request: int
-    """Counted from 1 since the start."""
+    """Sequence number, from 1 at start-up."""
 
 
 @dataclass(frozen=True, slots=True)
 class Show:
-    """Show it. After a :class:`Green`, answer :class:`GreenShown`; otherwise no answer."""
+    """Display a screen. After a :class:`Green`, respond with :class:`GreenShown`."""
 
     screen: Screen
 

@@ -1,4 +1,7 @@
-"""The phases of a tap, each with what must be remembered in it, and what may happen in each; `tap.py` has the rules."""
+"""Phases of the tap machine and its transition table. :mod:`reader.tap.machine` states the rules.
+
+In every phase, `began_us` is when the wristband was detected and `armed` is the order to arm once the tap has ended.
+"""
 
 from __future__ import annotations
 
@@ -8,33 +11,9 @@ from enum import Enum
 from typing import Final, TypeAlias
 
 from reader.orders.intent import Basket, Intent, IntentDraft
-from reader.tap.events import (
-    NO_PREVIOUS_ORDER,
-    AbortDurable,
-    Arm,
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    CardResultUnknown,
-    CommitDurable,
-    Event,
-    GreenShown,
-    IntentDurable,
-    InvalidCommand,
-    NotServed,
-    OrderTimedOut,
-    PayCard,
-    PayCash,
-    PayVoucher,
-    PayWristband,
-    PreviousOrder,
-    Served,
-    SlotRead,
-    SlotWritten,
-    VoidLast,
-    WristbandLost,
-    WristbandRead,
-)
+from reader.payments.handler import Pay
+from reader.tap import events
+from reader.tap.events import Arm, Cancel, Event, InvalidCommand, NotServed, Served, VoidLast, WristbandRead
 from reader.wristbands.authorisation import TapRefusal
 
 
@@ -43,7 +22,7 @@ class Idle:
     """No order waits for a wristband."""
 
     unpaid: Basket | None = None
-    """One that was declined, or waited too long with a part paid: staff may have it paid in another way."""
+    """An order that was declined, or timed out partially paid, and can still be paid by another method."""
     since_us: int = 0
 
 
@@ -53,24 +32,22 @@ class Armed:
 
     basket: Basket
     since_us: int
-    """When staff or a wristband had to do with it last."""
-    previous: PreviousOrder = NO_PREVIOUS_ORDER
+    """Time of the last activity on this order, for its timeout."""
+    previous: events.PreviousOrder = events.NO_PREVIOUS_ORDER
 
 
 @dataclass(frozen=True, slots=True)
 class IntentPending:
-    """The intent is being made durable; nothing is on the card yet."""
+    """The intent is being stored. The wristband is still unchanged."""
 
     draft: IntentDraft
     is_torn: bool
-    """Whether a torn write is in the slot that will be written."""
+    """True if the target slot contains a torn write."""
     began_us: int
 
 
 @dataclass(frozen=True, slots=True)
 class Writing:
-    """The idle slot is being written."""
-
     intent: Intent
     slot: int
     began_us: int
@@ -78,15 +55,13 @@ class Writing:
 
 @dataclass(frozen=True, slots=True)
 class ReadingBack:
-    """The slot is being read back."""
-
     intent: Intent
     began_us: int
 
 
 @dataclass(frozen=True, slots=True)
 class Committing:
-    """The card holds the record; the TAP entry is being made durable."""
+    """The wristband holds the new record, and the TAP entry is being stored."""
 
     intent: Intent
     began_us: int
@@ -95,15 +70,13 @@ class Committing:
 
 @dataclass(frozen=True, slots=True)
 class Acknowledging:
-    """Durable; the green light is being shown."""
+    """The TAP entry is durable, and the green screen is being displayed."""
 
     intent: Intent
     armed: Basket | None
 
 
 class AbortReason(Enum):
-    """Why an intent is aborted."""
-
     CANCELLED = "cancelled"
     BASKET_CHANGED = "basket changed"
     SPENT_ELSEWHERE = "spent elsewhere"
@@ -113,7 +86,7 @@ class AbortReason(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Aborting:
-    """The ABORT entry is being made durable; then `armed` goes on with the card that was `read`, if both are there."""
+    """The ABORT entry is being stored. If `read` is set, that wristband is processed next."""
 
     intent: Intent
     reason: AbortReason
@@ -124,7 +97,7 @@ class Aborting:
 
 @dataclass(frozen=True, slots=True)
 class ConfirmingServed:
-    """The card was used since: only staff knows whether the goods of this tap were handed out."""
+    """A torn tap was written and the wristband has been used since. Staff must say whether they served the guest."""
 
     intent: Intent
     armed: Basket | None
@@ -133,27 +106,27 @@ class ConfirmingServed:
 
 @dataclass(frozen=True, slots=True)
 class Unfinished:
-    """The card may show either state: hold it again, or cancel."""
+    """A tap is torn. Staff must present the wristband again or cancel."""
 
     intent: Intent
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitingTerminal:
-    """The card terminal was asked for what is left of the order."""
+    """The card terminal is processing the amount due."""
 
     basket: Basket
     request: int
-    """Its number since the start: a late answer to an earlier one is not for this one."""
+    """The request's sequence number, which tells its result from a late result of an earlier request."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfirmingCharge:
-    """It does not say whether the card was charged: staff reads it there. Nothing is asked of it twice."""
+    """The card terminal gave no result, so staff must read it off the terminal. The request is never repeated."""
 
     basket: Basket
     request: int = 0
-    """As above; 0: it was asked before the start, and nobody hears its answer any more."""
+    """The request's sequence number; 0 if it was made before a restart."""
 
 
 Phase: TypeAlias = (
@@ -171,13 +144,12 @@ Phase: TypeAlias = (
     | ConfirmingCharge
 )
 
-_PAYS: Final = (PayCash, PayCard, PayWristband, PayVoucher)
-_ANSWERS: Final = (CardCharged, CardNotCharged)
+_CARD_RESULTS: Final = (events.CardCharged, events.CardNotCharged)
 
 
-def _stays(phase: type[Phase], *events: type[Event]) -> Mapping[type[Event], frozenset[type[Phase]]]:
-    """Answered, and nothing changes."""
-    return {event: frozenset({phase}) for event in events}
+def _stays(phase: type[Phase], *event_types: type[Event]) -> Mapping[type[Event], frozenset[type[Phase]]]:
+    """Build table rows for events that only produce a notice."""
+    return {event: frozenset({phase}) for event in event_types}
 
 
 TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
@@ -188,13 +160,10 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         Served: frozenset({Idle}),
         NotServed: frozenset({Idle}),
         InvalidCommand: frozenset({Idle}),
-        OrderTimedOut: frozenset({Idle}),
-        PayCash: frozenset({Idle, Armed}),
-        PayCard: frozenset({Idle, AwaitingTerminal}),
-        PayWristband: frozenset({Idle, Armed}),
-        PayVoucher: frozenset({Idle, Armed}),
+        events.OrderTimedOut: frozenset({Idle}),
+        Pay: frozenset({Idle, Armed, AwaitingTerminal}),
         WristbandRead: frozenset({Idle, Committing, Acknowledging, Aborting, ConfirmingServed}),
-        **_stays(Idle, *_ANSWERS),
+        **_stays(Idle, *_CARD_RESULTS),
     },
     Armed: {
         Arm: frozenset({Idle, Armed}),
@@ -203,20 +172,17 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         Served: frozenset({Idle, Armed}),
         NotServed: frozenset({Idle, Armed}),
         InvalidCommand: frozenset({Idle, Armed}),
-        OrderTimedOut: frozenset({Idle}),
-        PayCash: frozenset({Idle, Armed}),
-        PayCard: frozenset({Armed, AwaitingTerminal}),
-        PayWristband: frozenset({Armed}),
-        PayVoucher: frozenset({Idle, Armed}),
+        events.OrderTimedOut: frozenset({Idle}),
+        Pay: frozenset({Idle, Armed, AwaitingTerminal}),
         WristbandRead: frozenset({Idle, Armed, IntentPending, Committing, Acknowledging, Aborting, ConfirmingServed}),
-        **_stays(Armed, *_ANSWERS),
+        **_stays(Armed, *_CARD_RESULTS),
     },
-    IntentPending: {IntentDurable: frozenset({Writing})},
-    Writing: {SlotWritten: frozenset({ReadingBack}), WristbandLost: frozenset({Unfinished})},
-    ReadingBack: {SlotRead: frozenset({Committing, Unfinished}), WristbandLost: frozenset({Unfinished})},
-    Committing: {CommitDurable: frozenset({Acknowledging, Armed})},
-    Acknowledging: {GreenShown: frozenset({Idle, Armed})},
-    Aborting: {AbortDurable: frozenset({Idle, Armed, IntentPending})},
+    IntentPending: {events.IntentDurable: frozenset({Writing})},
+    Writing: {events.SlotWritten: frozenset({ReadingBack}), events.WristbandLost: frozenset({Unfinished})},
+    ReadingBack: {events.SlotRead: frozenset({Committing, Unfinished}), events.WristbandLost: frozenset({Unfinished})},
+    Committing: {events.CommitDurable: frozenset({Acknowledging, Armed})},
+    Acknowledging: {events.GreenShown: frozenset({Idle, Armed})},
+    Aborting: {events.AbortDurable: frozenset({Idle, Armed, IntentPending})},
     ConfirmingServed: {
         Arm: frozenset({ConfirmingServed}),
         Cancel: frozenset({Aborting}),
@@ -225,7 +191,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         NotServed: frozenset({Aborting}),
         InvalidCommand: frozenset({ConfirmingServed}),
         WristbandRead: frozenset({ConfirmingServed}),
-        **_stays(ConfirmingServed, *_PAYS, *_ANSWERS),
+        **_stays(ConfirmingServed, Pay, *_CARD_RESULTS),
     },
     Unfinished: {
         Arm: frozenset({Idle, Armed, Unfinished}),
@@ -235,19 +201,19 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         NotServed: frozenset({Unfinished}),
         InvalidCommand: frozenset({Unfinished}),
         WristbandRead: frozenset({Unfinished, Writing, Committing, Aborting, ConfirmingServed}),
-        **_stays(Unfinished, *_PAYS, *_ANSWERS),
+        **_stays(Unfinished, Pay, *_CARD_RESULTS),
     },
     AwaitingTerminal: {
-        CardCharged: frozenset({Idle, Armed}),
-        CardNotCharged: frozenset({Idle}),
-        CardResultUnknown: frozenset({ConfirmingCharge}),
+        events.CardCharged: frozenset({Idle, Armed}),
+        events.CardNotCharged: frozenset({Idle}),
+        events.CardResultUnknown: frozenset({ConfirmingCharge}),
         Cancel: frozenset({ConfirmingCharge}),
-        **_stays(AwaitingTerminal, Arm, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, *_PAYS),
+        **_stays(AwaitingTerminal, Arm, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, Pay),
     },
     ConfirmingCharge: {
-        CardCharged: frozenset({Idle, Armed}),
-        CardNotCharged: frozenset({Idle}),
-        **_stays(ConfirmingCharge, Arm, Cancel, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, *_PAYS),
+        events.CardCharged: frozenset({Idle, Armed}),
+        events.CardNotCharged: frozenset({Idle}),
+        **_stays(ConfirmingCharge, Arm, Cancel, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, Pay),
     },
 }
-"""For each phase the events that may come, and the phases each may lead to. Anything else is `OutOfPlace`."""
+"""Phase -> allowed event -> possible next phases. Any other event raises `UnexpectedTapEvent`."""

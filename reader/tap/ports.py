@@ -1,16 +1,11 @@
-"""What a counter needs from the device it runs on; the simulator and tests have their own.
-
-* :class:`TapJournal`: durable money. Each write returns only when the bytes survive a power cut.
-* :class:`TapVenue`: what the merged logs say, from memory; a tap never waits for the network or the disk here.
-* :class:`ReaderIdentity`: who this device is.
-"""
+"""Interfaces that a checkout needs from its device. The simulator and the tests have their own implementations."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -24,16 +19,14 @@ from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.view import WristbandStanding
 from reader.orders.intent import OpenIntent, SalesState
 from reader.tap.events import Event
+from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.statement import MiniStatement
 from reader.wristbands.terms import VenueTerms
-
-if TYPE_CHECKING:
-    from reader.wristbands.authorisation import PresentedWristband
-    from reader.wristbands.statement import MiniStatement
 
 
 class IntentStore(Protocol):
-    """The part of own.db that has the taps under way."""
+    """The table of own.db that holds open intents."""
 
     def put_intent(self, tap_id: bytes, body: bytes) -> None: ...
 
@@ -42,14 +35,13 @@ class IntentStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class JournalTransaction:
-    """One transaction: after a power cut all of it is there, or nothing."""
+    """Log entries and intent updates that are stored atomically."""
 
     entries: tuple[EntryDraft, ...]
-    """To be appended to this device's logs."""
     intents: tuple[tuple[bytes, bytes | None], ...]
-    """Tap ids, and what is stored of each from now on; None where it is forgotten."""
+    """Pairs of key (usually a tap id) and new value. None deletes the row."""
     on_durable: Event | None
-    """What the tap machine is told once it survives a power cut."""
+    """The event for the tap machine once the transaction is durable."""
 
     def write_intents(self, store: IntentStore) -> None:
         """Write the intents, in the transaction that appends the entries."""
@@ -61,91 +53,87 @@ class JournalTransaction:
 
 
 class TapJournal(Protocol):
-    """The device's own store, as a tap sees it; failures are `StorageError` and end the process."""
+    """Durable storage for taps. A failure raises `StorageError` and ends the process."""
 
     open_intents: Sequence[OpenIntent]
-    """What earlier runs of this device stored and did not drop, oldest first."""
+    """The intents found at start-up, oldest first."""
     sales_state: SalesState
-    """What earlier runs of this device sold last."""
 
     def storage_obstacle(self) -> str | None:
-        """Why no tap may begin now: the reason, what it means for the money, and what to do. None where one may."""
+        """Return a message for staff if no tap may start now, otherwise None."""
         ...
 
     def commit(self, work: JournalTransaction) -> None:
-        """In a thread: carry it out, and return when the bytes survive a power cut."""
+        """Store the transaction and return once it is durable. Runs in a worker thread."""
         ...
 
     def publish(self) -> None:
-        """In the event loop: make visible to everybody else what was appended."""
+        """Pass the appended entries to the views and to replication. Runs in the event loop."""
         ...
 
 
 class TapVenue(Protocol):
-    """Views over the merged logs, kept in memory."""
+    """In-memory views of the replicated logs. No method waits for the network or the disk."""
 
     def locked(self) -> AbstractContextManager[object]:
-        """For a thread: while this is entered no entry of others is taken in. The event loop waits meanwhile."""
+        """Lock the views for a worker thread. The event loop blocks if it has entries to apply meanwhile."""
         ...
 
     def terms(self) -> VenueTerms | None:
-        """The venue document's part in a tap; `None` while this device holds no document."""
+        """Return the venue settings, or None before the venue configuration has arrived."""
         ...
 
     def keys_by_id(self, key_id: bytes) -> Sequence[bytes]:
-        """The 32-byte log keys, with this 4-byte id, of devices enrolled as reader or till."""
+        """Return the 32-byte log keys of the readers and tills that have this 4-byte key id."""
         ...
 
     def standing(
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
     ) -> WristbandStanding:
-        """What is known that speaks against this card showing this record, leaving out the tap `tap_id` itself.
+        """Look up evidence against a wristband's record, ignoring the tap `tap_id`.
 
-        `record_hash` is SHA-256 of the record, 32 zero bytes for a blank card; `parent` and `writer` (the key id of
-        the device that wrote it) are the record's own fields, `writer` None for a blank card, and empty for a record
-        under a MAC, which any device of the event may have written.
+        `record_hash` is the record's SHA-256, or 32 zero bytes for a blank wristband. `writer` is the signer's key
+        id: None for a blank wristband, and empty for a MAC-protected record, which any selling device can write.
         """
         ...
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
-        """The last lines of a wristband; asked only where no order waits."""
+        """Return the wristband's recent transactions. Not called during a successful tap."""
         ...
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
-        """The sales that this voucher paid, the first one first; `number` is its digits."""
+        """Return the redemptions of the voucher with these ASCII digits, oldest first."""
         ...
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
-        """How far the settlement service is known to stand behind this card showing this record now."""
+        """Return what the settlement service has confirmed about this record."""
         ...
 
     def till_totals(self) -> Mapping[int, TillTotals]:
-        """What this device put on wristbands and paid out, by venue period, in all of its logs."""
+        """Return this device's top-up and payout totals by venue period, over all of its logs."""
         ...
 
     def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
-        """The service is being asked for the sake of this order."""
+        """Note that the order with this tap id waits for an online check."""
         ...
 
     def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
-        """ANSWERED or UNANSWERED when the check that this order waits for has become that; each is said once."""
+        """Return ANSWERED or UNANSWERED, once each, when the order's online check reaches that state."""
         ...
 
     def name_of(self, log_id: bytes) -> str:
-        """The name people call the device that writes this log; its id in hexadecimal where unknown."""
+        """Return the name of the log's device, or the log id in hexadecimal if it is unknown."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class ReaderIdentity:
-    """This device, as it was enrolled."""
-
     certificate: DeviceCertificate
     signer: StatementSigner
-    """Seals card records with the log key; entries are the journal's to sign."""
+    """Signs wristband records with the log key. The journal signs entries."""
     trust: TrustView
 
     @property
     def roles(self) -> frozenset[Role]:
-        """None once this device heard that it was revoked: nothing that it writes from then on would count."""
+        """The enrolled roles; empty once the device knows that it is revoked, since its entries would be invalid."""
         return frozenset() if self.certificate.serial in self.trust.revocations else self.certificate.roles

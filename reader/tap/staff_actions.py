@@ -1,4 +1,4 @@
-"""What staff does at the tap machine: rules 5, 6, 8 and 9 of `tap.py`."""
+"""Transitions for staff commands and timeouts: rules 5, 6, 8 and 9 of :mod:`reader.tap.machine`."""
 
 from __future__ import annotations
 
@@ -7,176 +7,164 @@ from dataclasses import replace
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.tap import events, phases, state
-from reader.tap.split_payment import (
-    acknowledge_sale,
-    cancel_partial_order,
-    complete_sale,
-    remind_of_unseen_sale,
-    wait_for_terminal,
+from reader.payments.refunds import plan_refund
+from reader.tap import events, payment_flow, phases
+from reader.tap.events import Amber, PreviousOrder, Show, TapNotice
+from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished
+from reader.tap.state import (
+    TapContext,
+    TapState,
+    Transition,
+    abort,
+    armed_notice,
+    close_intent,
+    commit,
+    idle_phase,
+    notify,
+    order_notice,
 )
 
 
-def handle_staff_event(
-    machine: state.TapState,
-    event: events.Arm
-    | events.Cancel
-    | events.VoidLast
-    | events.Served
-    | events.NotServed
-    | events.InvalidCommand
-    | events.OrderTimedOut,
-    around: state.TapContext,
-) -> state.Transition:
-    if isinstance(machine.phase, phases.AwaitingTerminal) and isinstance(event, events.Cancel):
-        # It may have charged the card by now.
-        machine = replace(machine, phase=phases.ConfirmingCharge(machine.phase.basket, machine.phase.request))
-    if isinstance(machine.phase, phases.AwaitingTerminal | phases.ConfirmingCharge):
-        return wait_for_terminal(machine)
-    if (told := remind_of_unseen_sale(machine)) is not None and not isinstance(event, events.OrderTimedOut):
-        return acknowledge_sale(machine) if isinstance(event, events.Served) else told
-    if machine.partial is not None and isinstance(event, events.Arm | events.VoidLast | events.InvalidCommand):
-        return machine, (
-            events.Show(state.order_notice(events.TapNotice.FINISH_FIRST, next_basket(machine.partial.order))),
-        )
+def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapContext) -> Transition:
+    if isinstance(state.phase, phases.AwaitingTerminal) and isinstance(event, events.Cancel):
+        # The terminal may already have charged the card.
+        state = replace(state, phase=phases.ConfirmingCharge(state.phase.basket, state.phase.request))
+    if isinstance(state.phase, phases.AwaitingTerminal | phases.ConfirmingCharge):
+        return payment_flow.wait_for_terminal(state)
+    if (reminder := payment_flow.remind_of_unseen_sale(state)) is not None and not isinstance(
+        event, events.OrderTimedOut
+    ):
+        return payment_flow.acknowledge_sale(state) if isinstance(event, events.Served) else reminder
+    if state.partial is not None and isinstance(event, events.Arm | events.VoidLast | events.InvalidCommand):
+        return notify(state, TapNotice.FINISH_FIRST, next_basket(state.partial.order))
     match event:
         case events.Arm(basket=basket):
-            return _arm(machine, basket, around)
+            return _arm(state, basket, context)
         case events.Cancel():
-            return _cancel(machine, around)
+            return _cancel(state, context)
         case events.VoidLast(tap_id=tap_id):
-            return _void_last(machine, tap_id, around)
+            return _void_last(state, tap_id, context)
         case events.Served() | events.NotServed():
-            return _on_confirmation(machine, event, around)
-        case events.InvalidCommand(reason=why):
-            return _disarm(machine), (events.Show(events.CommandRejected(why, _previous_order(machine))),)
+            return _on_confirmation(state, event, context)
+        case events.InvalidCommand(reason=reason):
+            return _disarm(state), (Show(events.CommandRejected(reason, _previous_order(state))),)
         case events.OrderTimedOut():
-            is_over = isinstance(machine.phase, phases.Armed) and machine.partial is None
-            rests = (replace(machine, phase=state.idle_phase(machine, around)), ())
-            return _end_order(machine, events.TapNotice.WAITED_TOO_LONG) if is_over else rests
+            if isinstance(state.phase, Armed) and state.partial is None:
+                return _end_order(state, TapNotice.WAITED_TOO_LONG)
+            return replace(state, phase=idle_phase(state, context)), ()
 
 
-def _previous_order(machine: state.TapState) -> events.PreviousOrder:
-    """What is to be said of the order that staff dealt with until now (rule 9)."""
-    match machine.phase:
-        case phases.Armed(basket=basket):
-            return events.PreviousOrder(basket, _torn_tap_of(machine, basket))
-        case phases.Unfinished(intent=intent):
-            return events.PreviousOrder(None, intent)
-        case phases.ConfirmingServed(intent=intent, armed=armed):
-            return events.PreviousOrder(armed, intent)
+def _previous_order(state: TapState) -> PreviousOrder:
+    """Describe the order that a new command displaces (rule 9)."""
+    match state.phase:
+        case Armed(basket=basket):
+            return PreviousOrder(basket, _torn_tap_of(state, basket))
+        case Unfinished(intent=intent):
+            return PreviousOrder(None, intent)
+        case ConfirmingServed(intent=intent, armed=armed):
+            return PreviousOrder(armed, intent)
         case _:
             return events.NO_PREVIOUS_ORDER
 
 
-def _torn_tap_of(machine: state.TapState, basket: Basket) -> Intent | None:
-    """The same order, rung up before: a wristband may show that."""
-    same = (one.intent for one in machine.open_intents if not one.committed and basket.is_same_order(one.intent))
-    return next(same, None)
+def _torn_tap_of(state: TapState, basket: Basket) -> Intent | None:
+    """Find an earlier, torn attempt at the same order, which may have reached a wristband."""
+    return next(filter(basket.is_same_order, state.torn_intents), None)
 
 
-def _disarm(machine: state.TapState) -> state.TapState:
-    match machine.phase:
-        case phases.Armed() | phases.Idle() if machine.partial is None:
-            return replace(machine, phase=phases.Idle())
-        case phases.ConfirmingServed() as asking:
-            return replace(machine, phase=replace(asking, armed=None))
+def _disarm(state: TapState) -> TapState:
+    match state.phase:
+        case Armed() | Idle() if state.partial is None:
+            return replace(state, phase=Idle())
+        case ConfirmingServed() as asking:
+            return replace(state, phase=replace(asking, armed=None))
         case _:
-            return machine
+            return state
 
 
-def _arm(machine: state.TapState, basket: Basket, around: state.TapContext) -> state.Transition:
-    if isinstance(machine.phase, phases.ConfirmingServed):
-        return machine, (events.Show(state.order_notice(events.TapNotice.ASK_SERVED, machine.phase.intent)),)
+def _arm(state: TapState, basket: Basket, context: TapContext) -> Transition:
+    if isinstance(state.phase, ConfirmingServed):
+        return notify(state, TapNotice.ASK_SERVED, state.phase.intent)
     if basket.order is not None and basket.order.is_settled:
-        return complete_sale(machine, basket.order)  # Nothing is due: a cup for a cup, a gift.
-    before = _previous_order(machine)
-    waits = phases.Armed(basket, around.now_us, before)
-    return replace(machine, phase=waits), (events.Show(state.armed_notice(basket, before)),)
+        return payment_flow.complete_sale(state, basket.order)  # Nothing is due, as for a gift or a cup exchange.
+    previous = _previous_order(state)
+    armed = Armed(basket, context.now_us, previous)
+    return replace(state, phase=armed), (Show(armed_notice(basket, previous)),)
 
 
-def _end_order(machine: state.TapState, notice: events.TapNotice) -> state.Transition:
-    """The order that waits does so no more; nothing of it was ever written."""
-    assert isinstance(machine.phase, phases.Armed)
-    basket = machine.phase.basket
-    before = events.PreviousOrder(unfinished=_torn_tap_of(machine, basket))
-    return replace(machine, phase=phases.Idle()), (events.Show(state.order_notice(notice, basket, before)),)
+def _end_order(state: TapState, notice: TapNotice) -> Transition:
+    """Disarm an order for which nothing was written."""
+    assert isinstance(state.phase, Armed)
+    basket = state.phase.basket
+    previous = PreviousOrder(unfinished=_torn_tap_of(state, basket))
+    return replace(state, phase=Idle()), (Show(order_notice(notice, basket, previous)),)
 
 
-def _cancel(machine: state.TapState, around: state.TapContext) -> state.Transition:
-    match machine.phase:
-        case phases.Armed() | phases.Idle() if machine.partial is not None:
-            return cancel_partial_order(machine, around)
-        case phases.Idle(unpaid=Basket() as basket):
-            return replace(machine, phase=phases.Idle()), (
-                events.Show(state.order_notice(events.TapNotice.CANCELLED, basket)),
-            )
-        case phases.Armed():
-            return _end_order(machine, events.TapNotice.CANCELLED)
-        case phases.Unfinished(intent=intent) if intent.operation in CREDITS:
-            # A sale that is cancelled too early costs nobody anything. Here the wristband may show money that nobody
-            # would have paid for: what it says when it is back counts (rules 3 and 6), and others are served meanwhile.
-            return replace(machine, phase=state.idle_phase(machine, around)), (
-                events.Show(state.order_notice(events.TapNotice.NOT_WITHOUT_WRISTBAND, intent)),
-            )
-        case phases.Unfinished(intent=intent):
-            return state.abort(machine, phases.Aborting(intent, phases.AbortReason.CANCELLED))
-        case phases.ConfirmingServed(intent=intent, armed=armed):
-            return state.abort(machine, phases.Aborting(intent, phases.AbortReason.NOT_SERVED, armed))
+def _cancel(state: TapState, context: TapContext) -> Transition:
+    match state.phase:
+        case Armed() | Idle() if state.partial is not None:
+            return payment_flow.cancel_partial_order(state, context)
+        case Idle(unpaid=Basket() as basket):
+            return notify(replace(state, phase=Idle()), TapNotice.CANCELLED, basket)
+        case Armed():
+            return _end_order(state, TapNotice.CANCELLED)
+        case Unfinished(intent=intent) if intent.operation in CREDITS:
+            # Aborting a torn credit could leave unpaid money on the wristband. The intent stays open until the
+            # wristband returns (rules 3 and 6), and other guests are served meanwhile.
+            return notify(replace(state, phase=idle_phase(state, context)), TapNotice.NOT_WITHOUT_WRISTBAND, intent)
+        case Unfinished(intent=intent):
+            return abort(state, Aborting(intent, AbortReason.CANCELLED))
+        case ConfirmingServed(intent=intent, armed=armed):
+            return abort(state, Aborting(intent, AbortReason.NOT_SERVED, armed))
         case _:
-            return machine, (events.Show(events.Amber(events.TapNotice.NOTHING_TO_CANCEL)),)
+            return state, (Show(Amber(TapNotice.NOTHING_TO_CANCEL)),)
 
 
-def _void_last(machine: state.TapState, tap_id: bytes, around: state.TapContext) -> state.Transition:
-    """Rule 8. What waits or is unfinished is the last order too, and no sale yet: it is cancelled, not taken back."""
-    match machine.phase:
-        case phases.Unfinished(intent=intent):
-            return machine, (events.Show(state.order_notice(events.TapNotice.HOLD_AGAIN, intent)),)
-        case phases.ConfirmingServed(intent=intent):
-            return machine, (events.Show(state.order_notice(events.TapNotice.ASK_SERVED, intent)),)
-        case phases.Armed(basket=basket) if basket.operation is Operation.VOID or basket.refund_method is not None:
-            return machine, (events.Show(state.armed_notice(basket, usual=events.TapNotice.VOID_ARMED)),)
-        case phases.Armed():
-            return _end_order(machine, events.TapNotice.CANCELLED)
+def _void_last(state: TapState, tap_id: bytes, context: TapContext) -> Transition:
+    """Arm a refund of the last sale (rule 8). If an order is still armed, cancel that order instead."""
+    match state.phase:
+        case Unfinished(intent=intent):
+            return notify(state, TapNotice.HOLD_AGAIN, intent)
+        case ConfirmingServed(intent=intent):
+            return notify(state, TapNotice.ASK_SERVED, intent)
+        case Armed(basket=basket) if basket.operation is Operation.VOID or basket.refund_method is not None:
+            return state, (Show(armed_notice(basket, default=TapNotice.VOID_ARMED)),)
+        case Armed():
+            return _end_order(state, TapNotice.CANCELLED)
         case _:
             pass
-    sale = machine.last_sale
+    sale = state.last_sale
     if sale is None:
-        return machine, (events.Show(events.Amber(events.TapNotice.NOTHING_TO_VOID)),)
-    basket = next_basket(sale.refund(tap_id))
-    after = replace(machine, phase=phases.Armed(basket, around.now_us))
-    known: list[events.Effect] = []
-    paid = {part.reference for part in sale.payments}
-    for one in machine.open_intents:
-        if one.intent.tap_id in paid:
-            # Whoever takes it back has seen that it was paid.
-            after, dropped = state.close_intent(after, one.intent, basket, around)
-            known += dropped
-    return after, (*known, events.Show(state.armed_notice(basket, usual=events.TapNotice.VOID_ARMED)))
+        return state, (Show(Amber(TapNotice.NOTHING_TO_VOID)),)
+    basket = next_basket(plan_refund(sale, tap_id))
+    after = replace(state, phase=Armed(basket, context.now_us))
+    effects: list[events.Effect] = []
+    tap_ids = {part.reference for part in sale.payments}
+    for opened in state.open_intents:
+        if opened.intent.tap_id in tap_ids:
+            # Voiding a sale acknowledges that it was paid.
+            after, dropped = close_intent(after, opened.intent, basket, context)
+            effects += dropped
+    return after, (*effects, Show(armed_notice(basket, default=TapNotice.VOID_ARMED)))
 
 
-def _on_confirmation(
-    machine: state.TapState, answer: events.Served | events.NotServed, around: state.TapContext
-) -> state.Transition:
-    if isinstance(machine.phase, phases.ConfirmingServed):
-        asked = machine.phase
+def _on_confirmation(state: TapState, answer: events.Served | events.NotServed, context: TapContext) -> Transition:
+    if isinstance(state.phase, ConfirmingServed):
+        phase = state.phase
         if isinstance(answer, events.Served):
-            return state.commit(machine, asked.intent, around.now_us, asked.armed)
-        return state.abort(machine, phases.Aborting(asked.intent, phases.AbortReason.NOT_SERVED, asked.armed))
-    paid = [one.intent for one in machine.open_intents if one.committed]
+            return commit(state, phase.intent, context.now_us, phase.armed)
+        return abort(state, Aborting(phase.intent, AbortReason.NOT_SERVED, phase.armed))
+    paid = state.committed_intents
     if isinstance(answer, events.NotServed) or not paid:
-        return _disarm(machine), (
-            events.Show(events.Amber(events.TapNotice.NOTHING_TO_ANSWER, previous=_previous_order(machine))),
-        )
-    told: list[events.Effect] = []
+        return _disarm(state), (Show(Amber(TapNotice.NOTHING_TO_ANSWER, previous=_previous_order(state))),)
+    effects: list[events.Effect] = []
     for intent in paid:
-        told += [events.DropIntent(intent.tap_id), events.Show(state.order_notice(events.TapNotice.PAID_SEEN, intent))]
-    after = replace(machine, open_intents=tuple(one for one in machine.open_intents if not one.committed))
-    return after, (*told, *remind_if_armed(after))
+        effects += [events.DropIntent(intent.tap_id), Show(order_notice(TapNotice.PAID_SEEN, intent))]
+    after = replace(state, open_intents=tuple(opened for opened in state.open_intents if not opened.committed))
+    return after, (*effects, *remind_if_armed(after))
 
 
-def remind_if_armed(machine: state.TapState) -> tuple[events.Effect, ...]:
-    """Something else has ended: say what waits all the same."""
-    if not isinstance(machine.phase, phases.Armed):
+def remind_if_armed(state: TapState) -> tuple[events.Effect, ...]:
+    if not isinstance(state.phase, Armed):
         return ()
-    return (events.Show(state.order_notice(events.TapNotice.STILL_ARMED, machine.phase.basket)),)
+    return (Show(order_notice(TapNotice.STILL_ARMED, state.phase.basket)),)

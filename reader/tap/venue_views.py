@@ -1,16 +1,18 @@
-"""What the merged logs say, as a tap asks it: the terms, whose seals hold, what speaks against a wristband. Pure."""
+"""The tap machine's read access to a device's views: settings, signing keys and evidence against wristbands."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.currency import Currency
 from mesh.core.online_check import CheckRequest
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
+from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
@@ -25,43 +27,43 @@ from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.terms import VenueTerms
 
 NO_CURRENCY: Final = Currency("?", 2)
-"""Before a venue document has come there are no orders, so no amount either."""
+"""Placeholder until the venue configuration arrives. No order is accepted before then."""
 ANY_WRITER: Final = b""
-"""Who wrote a record under a MAC: every device that sells has the key."""
+"""The writer of a MAC-protected record: every selling device has the key."""
 
 
 class VenueViews:
-    """Implements `TapVenue` over a device's views."""
+    """The production implementation of :class:`TapVenue`."""
 
     def __init__(
         self,
         views: DeviceViews,
         name_of: Callable[[bytes], str],
         now_us: Callable[[], int] = lambda: 0,
-        has_company: Callable[[], bool] = lambda: True,
+        has_peers: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`now_us` is a monotonic clock; `has_company` says whether anybody would hear a question now."""
+        """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now."""
         self._views = views
         self.name_of = name_of
         self._now_us = now_us
-        self._has_peers = has_company
+        self._has_peers = has_peers
         self._velocity = VelocityTracker()
         self._checks = OnlineCheckTracker()
         self._document: VenueConfig | None = None
         self._terms: VenueTerms | None = None
         self._lacks_card_key = False
-        """The document came before this device's box with the key for small chips."""
+        """True while the configuration allows small chips but their MAC key has not arrived."""
 
     def locked(self) -> AbstractContextManager[object]:
         return self._views.changing
 
     def terms(self) -> VenueTerms | None:
-        document = self._views.venue.document()
-        if document is not self._document or self._lacks_card_key:
-            # A tap asks a dozen times; the document changes now and then.
-            card_mac_key = None if document is None else self._views.card_mac_key(document)
-            self._document, self._terms = document, None if document is None else _terms(document, card_mac_key)
-            self._lacks_card_key = card_mac_key is None and document is not None and document.takes_small_chips
+        config = self._views.venue.document()
+        if config is not self._document or self._lacks_card_key:
+            # Cached, because one tap reads the terms a dozen times.
+            card_mac_key = None if config is None else self._views.card_mac_key(config)
+            self._document, self._terms = config, None if config is None else _terms(config, card_mac_key)
+            self._lacks_card_key = card_mac_key is None and config is not None and config.takes_small_chips
         return self._terms
 
     def keys_by_id(self, key_id: bytes) -> Sequence[bytes]:
@@ -77,34 +79,26 @@ class VenueViews:
         return replace(standing, unvouched=revoked[0])
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
-        """The last lines of a wristband, for whoever holds it."""
-        return mini_statement(presented, self._views.cards, self.name_of, self._writer_name)
+        return mini_statement(presented, self._views.cards, self.name_of, partial(writer_name, self._views))
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)
 
-    def _writer_name(self, record: WristbandRecord) -> str:
-        """The device that a record names by the beginning of its key id; several by chance, at most."""
-        encoded, devices = record.encode(), self._views.devices.all()
-        names = [device.name for device in devices if is_writer(encoded, key_id(device.log_key))]
-        return " or ".join(names) or "an unknown device"
-
     def _revoked_writers(self, writer: bytes) -> list[str]:
-        """Names of the revoked devices among those that a record's writer may be."""
+        """Return the names of revoked devices that may have written a record with this writer id."""
         revocations, devices = self._views.trust.revocations, self._views.devices
         if writer == ANY_WRITER:
             known = [devices.by_serial(serial) for serial in revocations.serials()]
-            return ["a device" if one is None else one.name for one in known]
+            return ["a device" if device is None else device.name for device in known]
         return [device.name for device in devices.sealing(writer) if device.serial in revocations]
 
-    def on_batch_received(self, run: EntryBatch) -> None:
-        """Others' entries came over a link just now."""
-        self._velocity.on_batch_received(run, self._now_us())
+    def on_batch_received(self, batch: EntryBatch) -> None:
+        self._velocity.on_batch_received(batch, self._now_us())
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         terms, now_us = self.terms(), self._now_us()
-        shown = record_hash(record.encode())
-        written_at = self._views.cards.writer_of(card, shown)
+        digest = record_hash(record.encode())
+        written_at = self._views.cards.writer_of(card, digest)
         account_minor = self._views.cards.account(card).balance_minor
         taps = (
             0 if terms is None else self._velocity.recent_taps(card, record.seq, now_us, terms.limits.velocity_window_s)
@@ -112,8 +106,8 @@ class VenueViews:
         self._velocity.on_read(card, record.seq, now_us)
         return SettlementStatus(
             settled=account_minor >= 0 and written_at is not None and self._views.receipts.covers(*written_at),
-            response=self._views.checks.answer(card, shown),
-            check_state=self._checks.state(card, shown, now_us, self._views.receipts.own_progress),
+            response=self._views.checks.answer(card, digest),
+            check_state=self._checks.state(card, digest, now_us, self._views.receipts.own_progress),
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=taps,
             account_minor=account_minor,
@@ -131,8 +125,8 @@ class VenueViews:
         if request is None:
             return None
         checks = self._views.checks
-        answer = checks.answer(request.card, request.record_hash)
-        return self._checks.poll(answer, self._now_us(), checks.count, self._views.receipts.own_progress)
+        response = checks.answer(request.card, request.record_hash)
+        return self._checks.poll(response, self._now_us(), checks.count, self._views.receipts.own_progress)
 
     @property
     def currency(self) -> Currency:
@@ -140,14 +134,20 @@ class VenueViews:
         return NO_CURRENCY if terms is None else terms.currency
 
 
-def _terms(document: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
+def writer_name(views: DeviceViews, record: bytes) -> str:
+    """Name the device that wrote an encoded record. Records hold only a key id prefix, so several may match."""
+    names = [device.name for device in views.devices.all() if is_writer(record, key_id(device.log_key))]
+    return join_with_word(_("or"), names) or _("an unknown device")
+
+
+def _terms(config: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
     return VenueTerms(
-        document.event,
-        document.card_id_key,
-        document.currency,
-        document.per_tap_cap_minor,
-        document.digest,
-        document.stated,
+        config.event,
+        config.card_id_key,
+        config.currency,
+        config.per_tap_cap_minor,
+        config.digest,
+        config.stated,
         card_mac_key=card_mac_key,
     )
 
@@ -155,27 +155,27 @@ def _terms(document: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
 def inspect_wristband(
     venue: TapVenue, slots: tuple[bytes, bytes], uid: bytes, serial: bytes, tap_id: bytes
 ) -> PresentedWristband:
-    """A wristband as it was read, with everything that is known here about the record it shows.
+    """Decode a wristband's slots and look up all that this device knows about its record.
 
-    `uid` and `serial` are the chip's, as for :func:`reader.card.card_id`; `tap_id` is that of the order at the counter.
+    `uid` and `serial` identify the chip (:func:`reader.card.card_id`). `tap_id` is that of the current order.
     """
     terms = venue.terms()
     view = read_card(slots, venue.keys_by_id, None if terms is None else terms.card_mac_key)
     if terms is None:
         return PresentedWristband(b"", view, None)
     card = card_id(terms.card_id_key, uid, serial)
-    shown = _record_of_view(view)
-    standing, backing = None, UNKNOWN_SETTLEMENT
-    if shown is not None:
-        record, parent, writer = shown
-        standing = venue.standing(card, record, parent, tap_id, writer)
+    origin = _record_of_view(view)
+    standing, settlement = None, UNKNOWN_SETTLEMENT
+    if origin is not None:
+        digest, parent, writer = origin
+        standing = venue.standing(card, digest, parent, tap_id, writer)
     if isinstance(view, ValidWristband):
-        backing = venue.settlement_status(card, view.record)
-    return PresentedWristband(card, view, standing, backing, venue.till_totals())
+        settlement = venue.settlement_status(card, view.record)
+    return PresentedWristband(card, view, standing, settlement, venue.till_totals())
 
 
 def _record_of_view(view: CardView) -> tuple[bytes, bytes, bytes | None] | None:
-    """(hash of the record shown, its parent, key id of its writer), or `None` where there is no record to ask about."""
+    """Return the current record's hash, parent and writer id, or None if the wristband is unreadable."""
     match view:
         case ValidWristband(record=record):
             writer = record.reader if record.version == RECORD_VERSION else ANY_WRITER

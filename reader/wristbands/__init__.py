@@ -1,0 +1,1 @@
+"""Pure decisions about a presented wristband: authorisation, limits and torn taps. Start with `authorisation`."""

@@ -1,32 +1,29 @@
-"""What an order comes to on the wristband that is there, where staff did not say an amount. Pure.
+"""Tap amounts that depend on the presented wristband.
 
-* A payout is all that the wristband holds.
-* A reissue puts a whole account onto another wristband; onto the same one, what it lacks of that account.
-* Every other order is what was rung up.
+A payout takes the whole balance. A reissue onto the same wristband (a correction) adds the difference to its account.
 """
 
 from __future__ import annotations
 
-from typing import Final
-
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import decode_record
+from mesh.messages import _
 from reader.card import ValidWristband
+from reader.messages import type_or_touch
 from reader.orders.intent import Basket
-from reader.wristbands.authorisation import NOT_CHARGED, DeclineReason, PresentedWristband, TapRefusal
-
-_ASK_AGAIN: Final = "Please hold your wristband once more when asked."
+from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 
 
 def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusal:
-    """The amount in minor units, or why this wristband is not to be written."""
+    """Return the tap's amount in minor units, or the reason to decline it."""
     record = presented.view.record if isinstance(presented.view, ValidWristband) else None
     match basket.operation:
         case Operation.PAYOUT if record is not None and record.balance == 0:
             return TapRefusal(
                 DeclineReason.NOTHING_TO_PAY_OUT,
-                "There is nothing left on this wristband: hand out nothing.",
-                "There is nothing left on this wristband.",
+                _("There is nothing left on this wristband: hand out nothing."),
+                _("There is nothing left on this wristband."),
+                charge_status="",
             )
         case Operation.PAYOUT:
             return 0 if record is None else record.balance
@@ -37,22 +34,25 @@ def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusa
 
 
 def is_replaced_wristband(basket: Basket, card: bytes) -> bool:
-    """Whether this is the wristband whose account is to be moved to a new one."""
+    """Return True if `card` is the wristband whose account this reissue moves to a new one."""
     return basket.operation is Operation.REISSUE and not basket.card and decode_record(basket.about).card == card
 
 
-def _correction(basket: Basket, shown: bytes, balance_minor: int) -> int | TapRefusal:
-    if shown != basket.about:
+def _correction(basket: Basket, current_record: bytes, balance_minor: int) -> int | TapRefusal:
+    if current_record != basket.about:
         return TapRefusal(
             DeclineReason.USED_SINCE,
-            "This wristband has been used since its account was looked up: hold it here once without an order, then "
-            "type 'correct' again. Nothing was changed.",
-            _ASK_AGAIN,
+            _(
+                "This wristband has been used since its account was looked up: hold it here once without an order, "
+                "then {correct} again."
+            ).format(correct=type_or_touch("type 'correct'", _("Correct what it shows"))),
+            _("Please hold your wristband once more when asked."),
+            charge_status=_("Nothing was changed."),
         )
     if basket.amount_minor <= balance_minor:
         return TapRefusal(
             DeclineReason.NOTHING_TO_CORRECT,
-            "This wristband shows all that the venue's ledger has for it. " + NOT_CHARGED,
-            "Your wristband is right as it is.",
+            _("This wristband shows all that the venue's ledger has for it."),
+            _("Your wristband is right as it is."),
         )
     return basket.amount_minor - balance_minor

@@ -1,12 +1,9 @@
-"""The checks that this reader asked for, and what staff is told of them. Pure: time is an argument.
+"""In-memory tracking of this reader's online checks.
 
-A restart forgets them, and nothing is lost by that: the question is in this device's log and the answer comes as an
-entry, so the next tap finds it; where it has not come, the question is asked once more, and the service gives the same
-answer.
+A restart loses nothing: requests and responses are log entries, and a repeated request gets the same response.
 
-A question without an answer has two reasons. Either no network carries it, or the service has it and knows too little
-of the wristband to say anything. The receipts for this device's own logs tell them apart: `heard` is a number that
-rises whenever the service is known to have more of them.
+A check times out either because the network is down or because the service lacks entries for the wristband.
+`acknowledged`, a counter that rises whenever the service acknowledges more of this device's logs, tells these apart.
 """
 
 from __future__ import annotations
@@ -28,55 +25,56 @@ class _AwaitedCheck:
     since_us: int
     acknowledged: int
     is_late: bool = False
-    """Staff was told that no answer has come."""
+    """True once the timeout has been reported to staff."""
 
 
 @dataclass(slots=True)
 class OnlineCheckTracker:
-    """Questions by card and record, and the one that the order at the counter waits for."""
+    """Recent requests by wristband and record, and the one that the current order waits for."""
 
     _requests: dict[tuple[bytes, bytes], tuple[int, int]] = field(default_factory=dict)
-    """When each was asked, and how much the service had then."""
+    """The time of each request and the value of `acknowledged` at that time."""
     _awaited: _AwaitedCheck | None = None
     _responses_at_timeout: int | None = None
-    """How many answers were known when the last question went unanswered."""
+    """The total number of known responses when a check last timed out."""
 
-    def add(self, request: CheckRequest, tap_id: bytes, now_us: int, heard: int = 0) -> None:
-        """The question is written now. Of very many the oldest is forgotten: it would be asked again."""
+    def add(self, request: CheckRequest, tap_id: bytes, now_us: int, acknowledged: int = 0) -> None:
+        """Track a new request. When full, evict the oldest, which would simply be sent again."""
         if len(self._requests) >= CHECKS_ASKED_MAX:
             del self._requests[next(iter(self._requests))]
-        self._requests[request.card, request.record_hash] = now_us, heard
-        self._awaited = _AwaitedCheck(tap_id, request, now_us, heard)
+        self._requests[request.card, request.record_hash] = now_us, acknowledged
+        self._awaited = _AwaitedCheck(tap_id, request, now_us, acknowledged)
 
-    def state(self, card: bytes, record_hash: bytes, now_us: int, heard: int = 0) -> OnlineCheckState:
-        """Where the question about this record stands, as long as there is no answer."""
-        asked = self._requests.get((card, record_hash))
-        if asked is None:
+    def state(self, card: bytes, record_hash: bytes, now_us: int, acknowledged: int = 0) -> OnlineCheckState:
+        """Return the state of the check for a record that has no response."""
+        requested = self._requests.get((card, record_hash))
+        if requested is None:
             return OnlineCheckState.NOT_YET
-        since_us, heard_then = asked
+        since_us, acknowledged_before = requested
         if now_us - since_us < _TIMEOUT_US:
             return OnlineCheckState.WAITING
-        return OnlineCheckState.UNKNOWN_THERE if heard > heard_then else OnlineCheckState.UNANSWERED
+        return OnlineCheckState.UNKNOWN_THERE if acknowledged > acknowledged_before else OnlineCheckState.UNANSWERED
 
     def awaited(self, tap_id: bytes) -> CheckRequest | None:
-        """What this order waits for."""
         return self._awaited.request if self._awaited is not None and self._awaited.tap_id == tap_id else None
 
-    def is_unresponsive(self, answers: int) -> bool:
-        """The last question went unanswered and no answer to any has come since: nobody need wait for the next one."""
-        return self._responses_at_timeout == answers
+    def is_unresponsive(self, response_count: int) -> bool:
+        """Return True if no response at all has arrived since the last timeout, so that waiting is pointless."""
+        return self._responses_at_timeout == response_count
 
-    def poll(self, answer: CheckResponse | None, now_us: int, answers: int, heard: int = 0) -> OnlineCheckState | None:
-        """What has become of the question that is awaited, if staff does not know yet; `answers` are known to any."""
+    def poll(
+        self, response: CheckResponse | None, now_us: int, response_count: int, acknowledged: int = 0
+    ) -> OnlineCheckState | None:
+        """Return the awaited check's new state if staff have not been told yet, otherwise None."""
         awaited = self._awaited
         if awaited is None:
             return None
-        if answer is not None:
+        if response is not None:
             self._awaited = None
             return OnlineCheckState.ANSWERED
         if awaited.is_late or now_us - awaited.since_us < _TIMEOUT_US:
             return None
         self._awaited = replace(awaited, is_late=True)
-        if heard == awaited.acknowledged:
-            self._responses_at_timeout = answers
+        if acknowledged == awaited.acknowledged:
+            self._responses_at_timeout = response_count
         return OnlineCheckState.UNANSWERED

@@ -1,7 +1,7 @@
-"""What a guest who asks "where did my money go" is shown: the last lines of a wristband, newest first. Pure.
+"""The mini statement of a balance enquiry: a wristband's latest transactions, newest first.
 
-The lines come from the merged logs. What the wristband itself shows and no log here tells of comes first, as the
-wristband has it: how much, and which device wrote it. So a spare reader sees what was paid at the one that died.
+Lines come from the replicated logs. Changes that only the wristband's two records reveal are included too, so a spare
+reader can show what was paid at a reader that failed.
 """
 
 from __future__ import annotations
@@ -28,107 +28,107 @@ class AccountLine:
     """One change of a wristband's balance."""
 
     operation: Operation | None
-    """None where only the wristband tells of it."""
+    """None if the change is known only from the wristband."""
     change_minor: int
     device_name: str
     balance_minor: int
-    """What the wristband held afterwards."""
+    """The balance after the change."""
     log_id: bytes = b""
     seq: int = 0
-    """Where its signed entry is; no log where only the wristband tells of it."""
+    """With `log_id`, the position of the TAP entry, if there is one."""
 
 
 @dataclass(frozen=True, slots=True)
 class MiniStatement:
-    """What is known of a wristband's money beyond its balance."""
-
     lines: tuple[AccountLine, ...] = ()
     account_minor: int = 0
-    """What the venue's ledger has for it."""
+    """The balance according to the ledger."""
     sides: tuple[tuple[AccountLine, ...], ...] = ()
-    """Where it was copied: what was paid on each side of the double spend. One of them is its owner's."""
+    """For a cloned wristband, the transactions on each side (branch) of the double spend."""
     shortfall_minor: int = 0
-    """How much more the venue's ledger has than the wristband shows; 0 where entries are missing: nobody can tell."""
+    """The excess of the ledger balance over the wristband's; 0 if entries are missing."""
     signed_record: bytes = b""
-    """The record on the wristband, sealed: what a correction is about."""
+    """The wristband's current record, which a correction consumes."""
 
 
 EMPTY_STATEMENT: Final = MiniStatement()
 
 
 def empty_statement(presented: PresentedWristband) -> MiniStatement:
-    """For whoever has no logs to look into."""
     return EMPTY_STATEMENT
 
 
 def mini_statement(
     presented: PresentedWristband,
-    cards: WristbandsView,
+    wristbands: WristbandsView,
     name_of: Callable[[bytes], str],
-    writer_name: Callable[[WristbandRecord], str],
+    writer_name: Callable[[bytes], str],
 ) -> MiniStatement:
-    """`name_of` names the author of a log, `writer_name` the device that a record names."""
+    """Build the statement. `name_of` names a log's device, and `writer_name` the writer of an encoded record."""
     card, view = presented.card, presented.view
-    account, told = cards.account(card), _logged_lines(cards, card, name_of)
-    on_card = [r for r in (view.record, view.previous) if r is not None] if isinstance(view, ValidWristband) else []
-    lines = dict(told.values())
-    known = {data: decode_record(data) for data in lines} | {record.encode(): record for record in on_card}
-    before = {parent_field(record.version, record_hash(data)): record for data, record in known.items()}
-    for record in on_card:
-        parent = before.get(record.parent)
+    account, logged = wristbands.account(card), _logged_lines(wristbands, card, name_of)
+    on_chip = [r for r in (view.record, view.previous) if r is not None] if isinstance(view, ValidWristband) else []
+    lines = dict(logged.values())
+    known = {data: decode_record(data) for data in lines} | {record.encode(): record for record in on_chip}
+    parents = {parent_field(record.version, record_hash(data)): record for data, record in known.items()}
+    for record in on_chip:
+        parent = parents.get(record.parent)
         if record.encode() not in lines and parent is not None:
             change = record.balance - parent.balance
-            lines[record.encode()] = AccountLine(None, change, writer_name(record), record.balance)
+            lines[record.encode()] = AccountLine(None, change, writer_name(record.encode()), record.balance)
     newest_first = sorted(lines, key=lambda data: decode_record(data).seq, reverse=True)
     return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
-        sides=side_lines(cards, card, name_of) if account.conflicts else (),
-        shortfall_minor=_shortfall(view.record, cards, account) if told and isinstance(view, ValidWristband) else 0,
+        sides=side_lines(wristbands, card, name_of) if account.conflicts else (),
+        shortfall_minor=_shortfall(view.record, wristbands, account)
+        if logged and isinstance(view, ValidWristband)
+        else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
     )
 
 
 def _logged_lines(
-    cards: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
+    wristbands: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
 ) -> dict[Transaction, tuple[bytes, AccountLine]]:
-    """What the logs tell of a card: the record that each counted tap wrote, and its line."""
-    counted, log_ids = set(cards.account(card).counted), cards.log_ids()
-    told = {}
-    for fact, written in cards.taps(card):
-        if fact.operation != MOVED_AWAY and fact in counted:
-            change = fact.amount_minor if fact.operation in _CREDITING else -fact.amount_minor
-            log_id = log_ids[fact.log]
-            place = (decode_record(written).balance, log_id, fact.seq)
-            told[fact] = written, AccountLine(fact.named_operation, change, name_of(log_id), *place)
-    return told
+    """Map each valid tap of a wristband to the record that it wrote and its statement line."""
+    valid, log_ids = set(wristbands.account(card).counted), wristbands.log_ids()
+    logged = {}
+    for transaction, written in wristbands.taps(card):
+        if transaction.operation != MOVED_AWAY and transaction in valid:
+            change = transaction.amount_minor if transaction.operation in _CREDITING else -transaction.amount_minor
+            log_id = log_ids[transaction.log]
+            details = (decode_record(written).balance, log_id, transaction.seq)
+            logged[transaction] = written, AccountLine(transaction.named_operation, change, name_of(log_id), *details)
+    return logged
 
 
 def side_lines(
-    cards: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
+    wristbands: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
 ) -> tuple[tuple[AccountLine, ...], ...]:
-    """What was paid on each side of a copied wristband's double spends."""
-    told = _logged_lines(cards, card, name_of)
-    return tuple(tuple(told[fact][1] for fact in side.taps) for side in disputed_sides(cards, card))
+    """Return the lines on each side of a cloned wristband's double spends."""
+    logged = _logged_lines(wristbands, card, name_of)
+    return tuple(
+        tuple(logged[transaction][1] for transaction in side.taps) for side in disputed_sides(wristbands, card)
+    )
 
 
-def disputed_sides(cards: WristbandsView, card: bytes) -> list[SpendBranch]:
-    """The sides of a copied wristband's double spends, in the order in which this device heard of them.
-
-    Staff names a side by its number, so what arrives in the meantime comes last and changes no number.
-    """
-    found = spend_branches(cards.account(card))
-    heard = {fact: number for number, (fact, _) in enumerate(cards.taps(card))} if found else {}
-    return sorted(found, key=lambda side: heard[side.taps[0]])
+def disputed_sides(wristbands: WristbandsView, card: bytes) -> list[SpendBranch]:
+    """Return the sides of a double spend in arrival order, so that the numbers shown to staff stay stable."""
+    sides = spend_branches(wristbands.account(card))
+    arrival = {transaction: number for number, (transaction, _) in enumerate(wristbands.taps(card))} if sides else {}
+    return sorted(sides, key=lambda side: arrival[side.taps[0]])
 
 
-def _shortfall(shown: WristbandRecord, cards: WristbandsView, account: WristbandAccount) -> int:
-    """Only where somebody gave up each write that no entry tells of; whether it was the right one, the till asks."""
-    written = {fact.written for fact in account.counted} | {BLANK}
-    read = {fact.consumed for fact in account.counted} | {record_hash(shown.encode())[:HASH_PREFIX_BYTES]}
-    if not all(cards.given_up_by(record) for record in read - written):
+def _shortfall(current: WristbandRecord, wristbands: WristbandsView, account: WristbandAccount) -> int:
+    """Return the shortfall only if every unlogged write was aborted. A till checks by whom before it corrects."""
+    written = {transaction.written for transaction in account.counted} | {BLANK}
+    read = {transaction.consumed for transaction in account.counted} | {
+        record_hash(current.encode())[:HASH_PREFIX_BYTES]
+    }
+    if not all(wristbands.given_up_by(record) for record in read - written):
         return 0
-    return max(0, account.balance_minor - shown.balance)
+    return max(0, account.balance_minor - current.balance)
 
 
 REISSUE_REASONS: Final = frozenset(
@@ -145,7 +145,7 @@ REISSUE_REASONS: Final = frozenset(
         DeclineReason.REPLACED,
     }
 )
-"""Where the wristband is of no use any more, and a new one can have its money."""
+"""Declines after which a wristband is unusable, but its account can move to a new one."""
 
 
 def statement_for_refusal(
@@ -154,7 +154,7 @@ def statement_for_refusal(
     roles: Collection[Role],
     account_of: Callable[[PresentedWristband], MiniStatement],
 ) -> MiniStatement:
-    """What a screen shows of the money of a wristband that was refused: nothing where this device cannot move it."""
+    """Return the statement to show with a decline: empty unless this device can reissue the wristband."""
     if Role.TILL not in roles or refusal.reason not in REISSUE_REASONS:
         return EMPTY_STATEMENT
     account = account_of(presented)

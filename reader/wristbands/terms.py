@@ -10,26 +10,23 @@ from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, Off
 
 @dataclass(frozen=True, slots=True)
 class VenueTerms:
-    """What this device holds of the venue document, as one tap applies it."""
-
     event: bytes
-    """4 bytes, in every card record."""
+    """The 4-byte event id in every wristband record."""
     card_id_key: bytes
-    """16 bytes; turns chip serial numbers into card ids."""
+    """The 16-byte key that derives wristband ids from chip serial numbers."""
     currency: Currency
     per_tap_cap_minor: int
     document: bytes
-    """SHA-256 over the sorted heads of the document, 32 bytes."""
+    """SHA-256 over the sorted heads of the venue configuration."""
     stated: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
-    """16 bytes; seals what is on small chips. None in a document that is older than them."""
+    """The 16-byte MAC key for small chips and vouchers, if the venue has one and it has arrived."""
 
     @property
     def limits(self) -> OfflineLimits:
-        """What a wristband may do offline."""
         return self.stated.with_cap(self.per_tap_cap_minor)
 
     @property
     def caps(self) -> Caps:
-        """What holds with a network too."""
+        """The limits that also apply online."""
         return self.stated.caps(self.per_tap_cap_minor)

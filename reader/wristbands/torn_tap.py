@@ -1,15 +1,14 @@
-"""What a wristband says about a tap that did not finish. Pure.
+"""Recovery of a torn (interrupted) tap from the two records on its wristband.
 
-r is the record the tap had read, w the one it may have written (both are in the intent). A card shows one record, and
-the one before it in its other slot; from these two alone:
+The intent holds R, the record that the tap read, and W, the record that it may have written.
 
-| the card shows | verdict |
+| the wristband holds | verdict |
 |---|---|
-| r, or is blank where the tap had found it blank | the write never happened: NOT_WRITTEN |
-| w | the write happened: WRITTEN |
-| a record over w, or w is in the other slot's chain | it happened, and the card was used since: MOVED_ON |
-| another record over r | the card was spent elsewhere first: SPENT_ELSEWHERE |
-| anything else | these two records do not say: UNCLEAR |
+| R, or is still blank | NOT_WRITTEN |
+| W | WRITTEN |
+| a descendant of W | MOVED_ON: written, and used since |
+| another child of R, in either slot | SPENT_ELSEWHERE |
+| anything else | UNCLEAR |
 """
 
 from __future__ import annotations
@@ -22,8 +21,6 @@ from reader.orders.intent import Intent
 
 
 class TornTapVerdict(Enum):
-    """See the module's table."""
-
     NOT_WRITTEN = "not written"
     WRITTEN = "written"
     MOVED_ON = "moved on"
@@ -32,7 +29,7 @@ class TornTapVerdict(Enum):
 
 
 def resolve(intent: Intent, view: CardView) -> TornTapVerdict:
-    """Apply the module's table; the card is already known to be the intent's card."""
+    """Apply the table above. The caller has checked that this is the intent's wristband."""
     match view:
         case BlankWristband():
             return TornTapVerdict.UNCLEAR if intent.witness else TornTapVerdict.NOT_WRITTEN

@@ -13,6 +13,7 @@ from typing import Final
 
 import pytest
 
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.split_payments import (
@@ -24,7 +25,8 @@ from mesh.testing.shell.split_payments import (
 )
 from mesh.views.register.voucher_number import make_voucher_number
 from reader.chips.timing import Chip
-from reader.tap.events import PayCard, PayCash, PayVoucher, Screen
+from reader.payments.handler import Pay
+from reader.tap.events import Screen
 from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, Evening, Life, before_doors
 
 AMOUNT_MINOR: Final = 1000
@@ -47,12 +49,19 @@ class Kind:
 
 
 KINDS: Final = {
-    "wristband, cash, card": Kind(lambda band: (band, PayCash(200), PayCard()), 300, 200),
-    "cash, wristband, silent card": Kind(lambda band: (PayCash(200), band, PayCard()), 300, 200, is_silent=True),
-    "wristband, cash, wristband": Kind(lambda band: (band, PayCash(200), band), 800, 200),
-    "wristband, cash, card, and back": Kind(lambda band: (band, PayCash(200), PayCard()), 300, 200, goes_back=True),
+    "wristband, cash, card": Kind(lambda band: (band, Pay(PaymentMethod.CASH, 200), Pay(PaymentMethod.CARD)), 300, 200),
+    "cash, wristband, silent card": Kind(
+        lambda band: (Pay(PaymentMethod.CASH, 200), band, Pay(PaymentMethod.CARD)), 300, 200, is_silent=True
+    ),
+    "wristband, cash, wristband": Kind(lambda band: (band, Pay(PaymentMethod.CASH, 200), band), 800, 200),
+    "wristband, cash, card, and back": Kind(
+        lambda band: (band, Pay(PaymentMethod.CASH, 200), Pay(PaymentMethod.CARD)), 300, 200, goes_back=True
+    ),
     "voucher, cash, wristband, and back": Kind(
-        lambda band: (PayVoucher(VOUCHER), PayCash(200), band), 600, 200, goes_back=True
+        lambda band: (Pay(PaymentMethod.VOUCHER, reference=VOUCHER), Pay(PaymentMethod.CASH, 200), band),
+        600,
+        200,
+        goes_back=True,
     ),
 }
 

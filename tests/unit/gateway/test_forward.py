@@ -17,7 +17,7 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.limits import ACK_DELAY_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETRY_S_MAX
 from tests.factory import LogWriter, Venue
-from tests.unit.mesh.core.test_receipt import receipt_about
+from tests.unit.mesh.core.test_acknowledgement import receipt_about
 
 RUN_ENTRIES = 10
 

@@ -35,6 +35,7 @@ from mesh.views.register.sales import OPEN_AMOUNT_LABEL
 from mesh.views.wristbands.number import wristband_number
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
+from reader.payments.refunds import plan_refund
 from tests.factory import NOON_MS, LogWriter, Venue, Wristband
 
 NOW_MS: Final = NOON_MS + 7_200_000
@@ -260,7 +261,7 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Nig
     tap, rung = sell((beer, 1), (fries, 2))
     void = band.void(bar, tap)
     given_back = OrderPayment(PaymentMethod.WRISTBAND, -void.amount_minor, void.tap_id)
-    bar.append(Kind.SALE, rung.refund(void.tap_id).with_payment(given_back).sale_body(99))
+    bar.append(Kind.SALE, plan_refund(rung, void.tap_id).with_payment(given_back).sale_body(99))
     band.sell(bar, 200)  # an amount that was typed
     night.settle()
     sold = compute_takings(night.ledger, lambda time_ms: 0).products

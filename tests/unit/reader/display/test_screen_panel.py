@@ -11,7 +11,7 @@ from rich.console import Console
 
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
-from reader.display.lines import NOTICES
+from reader.display.notices import notice_style
 from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound
 from reader.display.panels import transient_panel
 from reader.program.app import allowed_choices
@@ -216,7 +216,7 @@ def test_device_without_a_venue_document_says_so_and_offers_no_order(bar: Bar) -
 
 @pytest.mark.parametrize("notice", TapNotice)
 def test_every_notice_has_words_of_its_own(notice: TapNotice) -> None:
-    assert notice in NOTICES
+    assert notice_style(notice).staff
     shown = transient_panel(Amber(notice, b"t", Operation.SALE, 650), EUR)
     assert shown is None or shown[0].title != "PLEASE READ"
 
@@ -246,7 +246,7 @@ async def test_others_wait_for_the_page_that_paints_a_verdict_and_for_nobody_els
     began = trio.current_time()
     await bar.live.wait_painted()
     assert trio.current_time() == began, "no page looks"
-    page, terminal = bar.live.follow(tells_when_painted=True), bar.live.follow()
+    page, terminal = bar.live.follow(reports_paint=True), bar.live.follow()
     await anext(page)
     await anext(terminal)
     await bar.live.wait_painted()

@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from tests.unit.mesh.views.register.test_day import HEADING, worked_example
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.entries.till import TillAction
 from mesh.views.register.day import add_entry
 from mesh.views.register.z_report import z_report_lines as report_lines
@@ -24,7 +26,6 @@ from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.register.receipt import ReceiptHeading, build_receipt
 from reader.tap.events import Amber, TapNotice
 from tests.counter import EUR, Counter, World
-from tests.unit.mesh.views.register.test_till_day import HEADING, worked_example
 from tests.unit.reader.tap.test_tap_table import MODULES
 from tests.unit.tap_scenarios import SCENARIOS
 from tools import texts as tool
@@ -127,7 +128,7 @@ def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Ca
     heading = ReceiptHeading("Forest bar", "Forest bar", "22:47", b"1234", offline=True, copy=1)
     cup = OrderLine(LineKind.CUP_OUT, 9, 2, 200, 50, 0, 2000, 350, 292)
     sale = SaleBody(12, bytes(16), replace(SOLD, lines=(*SOLD.lines, cup)), (Tender(PaymentMethod.CASH, 2000, b""),))
-    paper = build_receipt(sale, heading, lambda line: "Card", EUR, say=say).text(42)
+    paper = build_receipt(sale, heading, lambda line: "Card", EUR, translate=say).text(42)
     assert "2 " in paper and "Card" in paper, "a product keeps its name"
     if language is foreign:
         left = set(re.findall("[A-Za-z]{2,}", f"{report} {paper}")) - names - {"Card", "EUR"}

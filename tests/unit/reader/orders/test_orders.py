@@ -180,7 +180,7 @@ def test_words_and_amounts_are_read_as_people_type_them(typed: str, command: obj
     ("typed", "why"),
     [
         ("sale 1.000", "thousands or decimals"),
-        ("sale 0", "more than nothing"),
+        ("sale 0", "more than zero"),
         ("sale", "type the amount too, like 12.50"),
         ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
     ],

@@ -6,12 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.shell.devices.device import open_device
 from reader.orders.intent import Intent, OpenIntent, decode_intent, new_basket, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
+from reader.payments.refunds import plan_refund
 from reader.program.journal import open_journal
 from reader.tap.checkout import (
     abort_transaction,
@@ -89,7 +91,7 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
                 order = new_basket(operation, 650, bytes([len(sales)]) * 16, 1_780_000_000_000)
                 if operation is Operation.VOID:
                     assert last is not None
-                    order = next_basket(last.refund(order.tap_id))
+                    order = next_basket(plan_refund(last, order.tap_id))
                 tap = band.propose(bar, operation, 650)
                 band.sealed = tap.written
                 intent = Intent(

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.unit.mesh.shell.devices.test_prover import hold
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
@@ -18,7 +19,6 @@ from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.unit.mesh.shell.devices.test_held_cards_survive import hold
 
 
 class Copied:
@@ -66,7 +66,7 @@ async def test_his_money_goes_to_a_new_wristband_and_the_command_can_be_typed_ag
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
         order = await parse_account_command(command, device, None)
         assert order is not None and (order.operation, order.amount_minor) == (Operation.REISSUE, 1900)
-        assert "The venue bears EUR 6.00" in order.note and "manager" not in order.note
+        assert "The venue reimburses EUR 6.00" in order.note and "manager" not in order.note
     async with open_device(scene.directory) as device:
         assert await parse_account_command(command, device, None) == order, (
             "the power was gone before the wristband was written"

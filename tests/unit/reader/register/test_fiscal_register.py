@@ -19,7 +19,7 @@ from mesh.views.config.automerge_document import ConfigEdit, make_change, make_i
 from mesh.views.config.automerge_document import FiscalCountry as Country
 from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
 from tests.factory import EnrolledDevice, Venue
-from tests.unit.gateway.fiscal.test_fiscal_marks import FIELDS
+from tests.unit.gateway.fiscal.test_acknowledgements import FIELDS
 from tests.vectors.fiscal_marks import mark_about
 
 HOUR = 3_600_000

@@ -14,7 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
 from mesh.views.register.vat import net_amounts
 from mesh.web.qr import qr_svg

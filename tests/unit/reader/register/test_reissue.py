@@ -20,7 +20,7 @@ from reader.tap.commands import NewOrder
 from reader.tap.events import Balance
 from reader.wristbands.statement import MiniStatement
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.unit.mesh.shell.devices.test_held_cards_survive import hold
+from tests.unit.mesh.shell.devices.test_prover import hold
 
 
 class Scene:

@@ -24,7 +24,7 @@ from tests.still_page import StillPage, still_page
 GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
 SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.VOID)
-WAYS: Final = (Choice.CASH, Choice.CARD, Choice.PART, Choice.CANCEL)
+WAYS: Final = ("cash", "card", "part", Choice.CANCEL)
 ASKED: Final = "The sale of EUR 6.50 was charged, the wristband used since. Were the goods handed out?"
 LOCKED: Final = (
     "Do not serve. Nothing was charged. This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
@@ -35,7 +35,7 @@ PANELS: Final = (
     Panel(Light.PLAIN, "READY", "", "Hold your wristband to the reader to see what is on it.", "", SELLS),
     Panel(Light.PLAIN, "TO PAY", "EUR 122.50", "Hold your wristband to the reader.", "2 Beer 0.4, 1 Fries", WAYS),
     Panel(Light.GREEN, "PAID", "EUR 122.50", "EUR 14.50 on your wristband.", "Serve 2 Beer 0.4, 1 Fries.", SELLS),
-    Panel(Light.RED, "DECLINED", "EUR 18.50", "Nothing was charged.", LOCKED, (*WAYS, Choice.WRISTBAND, *SELLS)),
+    Panel(Light.RED, "DECLINED", "EUR 18.50", "Nothing was charged.", LOCKED, (*WAYS, "wristband", *SELLS)),
     Panel(Light.PLAIN, "STILL TO PAY", "EUR 12.00", "Another wristband.", "EUR 6.50 paid.", WAYS, progress=(650, 1850)),
     Panel(Light.AMBER, "SERVED?", "EUR 6.50", "One moment, please.", ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
     Panel(Light.PLAIN, "BALANCE", "EUR 14.50", "On your wristband.", "Wristband 3f9a-77c2", SELLS, table=LINES),
@@ -189,12 +189,12 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: C
 
 @pytest.mark.full
 def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chromium) -> None:
-    number, asks = "6500-0482-9301-6529-5926", (Choice.VOUCHER, Choice.CASH, Choice.CANCEL)
+    number, asks = "6500-0482-9301-6529-5926", ("voucher", "cash", Choice.CANCEL)
     for many in (0, 8):
         with still_page(browser, products(many) if many else ()) as still:
             staff = Fingers(still.page)
             still.page.resize(800, 480)
-            still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=(*WAYS, Choice.VOUCHER_NUMBER)))
+            still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=(*WAYS, "voucher number")))
             staff.touch("More", "Voucher")
             staff.type(number.replace("-", ""))
             assert staff.text(".typed") == number and not wrong(still.page)

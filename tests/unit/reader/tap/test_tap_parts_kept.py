@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from reader.display.lines import format_line
+from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.phases import AwaitingTerminal, ConfirmingCharge
 from tests.counter import EUR, Counter, World, greens, notices
@@ -16,12 +17,10 @@ def test_card_that_may_be_charged_is_asked_about_also_where_a_tap_was_left_open(
     bar.sale(300)
     bar.hold(chip, away_after_write=True)
     order(bar, 1000)
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     assert notices(bar.restart()) == [events.TapNotice.ASK_TERMINAL]
     assert isinstance(bar.machine.phase, ConfirmingCharge)
-    assert notices(bar.happens(events.PayCash())) == [events.TapNotice.ASK_TERMINAL], (
-        "nobody pays what the card may have paid"
-    )
+    assert notices(bar.happens(Pay(CASH))) == [events.TapNotice.ASK_TERMINAL], "nobody pays what the card may have paid"
     assert settled(bar.happens(events.CardCharged())) and tenders(bar) == [[(CARD, 1000)]]
     assert greens(bar.hold(chip)), "the wristband settles the tap before"
 
@@ -29,17 +28,17 @@ def test_card_that_may_be_charged_is_asked_about_also_where_a_tap_was_left_open(
 @scenario
 def test_what_went_back_on_a_card_or_in_cash_is_not_forgotten_by_a_cancel(world: World, bar: Counter) -> None:
     order(bar, 1000)
-    bar.happens(events.PayCash(400))
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CASH, 400))
+    bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
     bar.void_last()
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
     assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "or the card would get its money a second time"
-    assert settled(bar.happens(events.PayCash()))
+    assert settled(bar.happens(Pay(CASH)))
     assert tenders(bar) == [[(CASH, 400), (CARD, 600)], [(CARD, -600), (CASH, -400)]]
     order(bar, -400)
-    bar.happens(events.PayWristband(100))
+    bar.happens(Pay(WRISTBAND, 100))
     [green] = greens(bar.hold(world.chip(100)))
     assert green.intent.amount_minor == 400, "what goes onto a wristband goes there whole"
 
@@ -47,22 +46,22 @@ def test_what_went_back_on_a_card_or_in_cash_is_not_forgotten_by_a_cancel(world:
 @scenario
 def test_card_that_was_charged_after_the_cash_was_taken_is_named(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     asked = bar.at_terminal[-1][1]
     bar.happens(events.CardResultUnknown())
     bar.happens(events.CardNotCharged())
-    bar.happens(events.PayCash())
+    bar.happens(Pay(CASH))
     assert notices(bar.terminal_said(events.CardCharged(), asked)) == [events.TapNotice.CHARGED_AFTER_ALL]
 
 
 @scenario
 def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     first = bar.at_terminal[-1][1]
     bar.cancel()
     bar.happens(events.CardNotCharged())
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     second = bar.at_terminal[-1][1]
     assert notices(bar.terminal_said(events.CardCharged(b"1"), first)) == [events.TapNotice.CHARGED_AFTER_ALL]
     assert isinstance(bar.machine.phase, AwaitingTerminal) and not bar.sales
@@ -74,14 +73,14 @@ def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar
 def test_first_part_of_a_forgotten_order_takes_the_place_of_no_other(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(events.PayWristband(400))
+    bar.happens(Pay(WRISTBAND, 400))
     bar.hold(chip, away_after_write=True)
     order(bar, 650)
-    bar.happens(events.PayCash(200))
+    bar.happens(Pay(CASH, 200))
     bar.restart()
     assert events.TapNotice.CREDITED in notices(bar.hold(chip)) and balance(bar, chip) == 2000
     assert bar.half is not None and bar.half.order.total_minor == 650
-    assert settled(bar.happens(events.PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 450)]]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 450)]]
 
 
 @scenario
@@ -90,19 +89,19 @@ def test_money_that_is_on_the_wristband_again_is_booked_though_the_rest_was_not_
 ) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(events.PayCash(200))
-    bar.happens(events.PayWristband())
+    bar.happens(Pay(CASH, 200))
+    bar.happens(Pay(WRISTBAND))
     bar.hold(chip)
     bar.void_last()
     bar.hold(chip, away_after_write=True)
     assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
     order(bar, 650)
-    bar.happens(events.PayCash(100))
+    bar.happens(Pay(CASH, 100))
     assert notices(bar.hold(chip)) == [events.TapNotice.FINISH_FIRST], "a register has one half-paid order at a time"
-    bar.happens(events.PayCash())
+    bar.happens(Pay(CASH))
     order(bar, 300)
     assert notices(bar.hold(chip)) == [events.TapNotice.STILL_TO_PAY] and balance(bar, chip) == 2000
-    assert settled(bar.happens(events.PayCash())) and tenders(bar)[-1] == [(WRISTBAND, -800), (CASH, -200)]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar)[-1] == [(WRISTBAND, -800), (CASH, -200)]
     bar.sale(2000)
     assert greens(bar.hold(chip)) and balance(bar, chip) == 0
 
@@ -112,7 +111,7 @@ def test_tap_that_was_given_up_lends_its_id_to_no_other(world: World, bar: Count
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
-        bar.happens(events.PayWristband(amount))
+        bar.happens(Pay(WRISTBAND, amount))
         bar.hold(chip)
     bar.cancel()
     bar.hold(second, torn_after=10)
@@ -126,7 +125,7 @@ def test_tap_that_was_given_up_lends_its_id_to_no_other(world: World, bar: Count
 @scenario
 def test_staff_is_told_what_to_hand_back_also_where_the_power_went_first(world: World, bar: Counter) -> None:
     order(bar, 1000)
-    bar.happens(events.PayCash(400))
+    bar.happens(Pay(CASH, 400))
     assert bar.happens(events.Cancel(), killed_before=events.Show) == []
     [told] = bar.restart()
     assert notices([told]) == [events.TapNotice.CANCELLED] and "Give back EUR 4.00 in cash" in format_line(told, EUR)
@@ -137,16 +136,16 @@ def test_staff_is_told_what_to_hand_back_also_where_the_power_went_first(world: 
 def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_back(world: World, bar: Counter) -> None:
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
-    bar.happens(events.PayWristband(300))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(first)
-    bar.happens(events.PayWristband())
+    bar.happens(Pay(WRISTBAND))
     bar.hold(second)
     bar.void_last()
     assert notices(bar.hold(second)) == [events.TapNotice.STILL_TO_PAY]
     bar.hold(first, torn_after=10)
     assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
     assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "staff says once more that it is awaited"
-    bar.happens(events.PayWristband())
+    bar.happens(Pay(WRISTBAND))
     over = bar.cancel()
     assert notices(over) == [events.TapNotice.CREDITED] and settled(over)
     assert tenders(bar)[1] == [(WRISTBAND, -700), (WRISTBAND, -300)]
@@ -159,20 +158,20 @@ def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_ba
 def test_what_the_ledger_gave_back_first_is_followed_by_the_rest(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(events.PayCash(200))
-    bar.happens(events.PayWristband(300))
+    bar.happens(Pay(CASH, 200))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
     bar.void_last()
-    bar.happens(events.PayCard())
+    bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
     assert (
         notices(bar.cancel()) == [events.TapNotice.CREDITED, events.TapNotice.STILL_TO_PAY]
         and balance(bar, chip) == 2000
     )
     assert notices(bar.restart()) == [events.TapNotice.STILL_TO_PAY]
-    assert settled(bar.happens(events.PayCash()))
+    assert settled(bar.happens(Pay(CASH)))
     assert tenders(bar)[1] == [(CARD, -500), (WRISTBAND, -300), (CASH, -200)]
 
 
@@ -181,10 +180,10 @@ def test_what_was_paid_is_not_handed_back_where_only_one_tap_of_the_order_is_giv
     world: World, bar: Counter
 ) -> None:
     order(bar, 1000)
-    bar.happens(events.PayCash(200))
-    bar.happens(events.PayWristband())
+    bar.happens(Pay(CASH, 200))
+    bar.happens(Pay(WRISTBAND))
     bar.hold(world.chip(2000), torn_after=50)
     said = bar.cancel()
     assert notices(said) == [events.TapNotice.CANCELLED, events.TapNotice.STILL_TO_PAY]
     assert not any("Give back" in format_line(screen, EUR) for screen in said), "the order still counts it as paid"
-    assert settled(bar.happens(events.PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]

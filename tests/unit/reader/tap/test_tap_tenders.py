@@ -5,12 +5,15 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.views.register.voucher_number import make_voucher_number
 from reader.display.lines import format_line
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
+from reader.payments.handler import Pay
+from reader.payments.table import HANDLERS
 from reader.tap.events import (
     Arm,
     CardCharged,
@@ -19,10 +22,6 @@ from reader.tap.events import (
     CommitEntry,
     OrderSettled,
     OrderTimedOut,
-    PayCard,
-    PayCash,
-    PayVoucher,
-    PayWristband,
     RecordSale,
     Screen,
     Show,
@@ -63,18 +62,18 @@ def order(bar: Counter, *amounts: int) -> list[Screen]:
 @scenario
 def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -> None:
     order(bar, 1300)
-    [paid] = settled(bar.happens(PayCash(2000)))
+    [paid] = settled(bar.happens(Pay(CASH, 2000)))
     assert (paid.change_minor, paid.receipt) == (700, 1)
     assert format_line(paid, EUR) == "GREEN  a beer for EUR 13.00, in cash; change EUR 7.00"
     order(bar, 650)
-    bar.happens(PayCash())
+    bar.happens(Pay(CASH))
     assert tenders(bar) == [[(CASH, 1300)], [(CASH, 650)]]
     assert [sale.number for sale in bar.sales] == [1, 2] and isinstance(bar.machine.phase, Idle)
 
 
 @scenario
 def test_without_an_order_nothing_is_paid(world: World, bar: Counter) -> None:
-    for event in (PayCash(), PayCard(), PayWristband(), PayVoucher()):
+    for event in (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER)):
         assert notices(bar.happens(event)) == [TapNotice.NOTHING_TO_PAY]
     for answer in (CardCharged(), CardNotCharged()):
         assert notices(bar.happens(answer)) == [TapNotice.NOTHING_TO_ANSWER]
@@ -90,9 +89,9 @@ def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter
     order(bar, 2000)
     [red] = reds(bar.hold(poor))
     assert red.available_minor == 800
-    bar.happens(PayWristband(red.available_minor))
+    bar.happens(Pay(WRISTBAND, red.available_minor))
     assert notices(bar.hold(poor)) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash(200))) == [TapNotice.STILL_TO_PAY] and not bar.sales
+    assert notices(bar.happens(Pay(CASH, 200))) == [TapNotice.STILL_TO_PAY] and not bar.sales
     [green] = greens(bar.hold(other))
     assert (balance(bar, poor), balance(bar, other), green.intent.amount_minor) == (0, 1000, 1000)
     assert tenders(bar) == [[(WRISTBAND, 800), (CASH, 200), (WRISTBAND, 1000)]] and bar.half is None
@@ -102,21 +101,21 @@ def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter
 def test_what_is_half_paid_survives_a_restart_and_lets_no_other_order_in(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1300)
-    bar.happens(PayWristband(300))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
     for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
         assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
     assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
     assert greens(bar.hold(world.chip(5000))) == [], "nobody else pays the rest by accident"
-    bar.happens(PayWristband())
+    bar.happens(Pay(WRISTBAND))
     for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
         assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
     assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
     assert notices(bar.not_served()) == notices(bar.served()) == [TapNotice.NOTHING_TO_ANSWER]
     bar.now_us += (ORDER_TIMEOUT_S + 1) * 1_000_000
     assert bar.happens(OrderTimedOut()) == [] and isinstance(bar.machine.phase, Idle)
-    [paid] = settled(bar.happens(PayCash(1000)))
+    [paid] = settled(bar.happens(Pay(CASH, 1000)))
     assert paid.change_minor == 0 and tenders(bar) == [[(WRISTBAND, 300), (CASH, 1000)]]
 
 
@@ -124,17 +123,17 @@ def test_what_is_half_paid_survives_a_restart_and_lets_no_other_order_in(world: 
 def test_a_second_wristband_that_is_torn_is_charged_once(world: World, bar: Counter) -> None:
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(400))
+    bar.happens(Pay(WRISTBAND, 400))
     bar.hold(first)
     assert notices(bar.hold(second, torn_after=50)) == [TapNotice.HOLD_AGAIN]
-    assert notices(bar.happens(PayCash())) == [TapNotice.HOLD_AGAIN]
+    assert notices(bar.happens(Pay(CASH))) == [TapNotice.HOLD_AGAIN]
     assert notices(bar.happens(Arm(bar.basket(1, 9)))) == [TapNotice.FINISH_FIRST]
-    for event in (CardCharged(), CardNotCharged(), PayCard(), PayWristband(), PayVoucher()):
+    for event in (CardCharged(), CardNotCharged(), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER)):
         assert notices(bar.happens(event)) == [TapNotice.HOLD_AGAIN]
     torn = bar.machine.tap_id
     bar.cancel()
     assert isinstance(bar.machine.phase, Idle) and bar.machine.partial is not None
-    bar.happens(PayWristband())
+    bar.happens(Pay(WRISTBAND))
     assert bar.machine.tap_id != torn, "the next tap of the same order has an id of its own"
     assert greens(bar.hold(second)) and (balance(bar, first), balance(bar, second)) == (1600, 1400)
     assert tenders(bar) == [[(WRISTBAND, 400), (WRISTBAND, 600)]]
@@ -148,7 +147,7 @@ def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world: World, bar
     other.sale(100)
     other.hold(chip)
     assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
-    for event in (PayCash(), PayCard(), PayWristband(), PayVoucher(), CardCharged(), CardNotCharged()):
+    for event in (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER), CardCharged(), CardNotCharged()):
         assert notices(bar.happens(event)) == [TapNotice.ASK_SERVED]
 
 
@@ -156,7 +155,7 @@ def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world: World, bar
 def test_a_first_part_whose_wristband_comes_back_too_late_is_given_back(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(400))
+    bar.happens(Pay(WRISTBAND, 400))
     bar.hold(chip, away_after_write=True)
     order(bar, 650)
     assert TapNotice.CREDITED in notices(bar.hold(chip))
@@ -168,10 +167,10 @@ def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar:
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
-        bar.happens(PayWristband(amount))
+        bar.happens(Pay(WRISTBAND, amount))
         bar.hold(chip)
     bar.restart()
-    assert notices(bar.happens(PayCash(100))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(CASH, 100))) == [TapNotice.STILL_TO_PAY]
     bar.restart()
     assert notices(bar.cancel()) == [TapNotice.VOID_ARMED]
     assert notices(bar.hold(first)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
@@ -187,7 +186,7 @@ def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar:
 def test_where_the_wristband_is_gone_the_ledger_gives_its_part_back(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(300))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
     assert balance(bar, chip) == 1700
     bar.cancel()
@@ -204,29 +203,36 @@ def test_a_declined_order_waits_a_while_for_another_way_and_for_no_other_wristba
     order(bar, 650)
     bar.hold(poor)
     assert not greens(bar.hold(rich)), "the next guest only looks at his balance"
-    bar.happens(PayWristband())
+    bar.happens(Pay(WRISTBAND))
     assert greens(bar.hold(rich))
     for way in (Counter.cancel, Counter.mistype, Counter.void_last):
         order(bar, 650)
         bar.hold(poor)
         way(bar)
         if way is not Counter.void_last:
-            assert notices(bar.happens(PayCash())) == [TapNotice.NOTHING_TO_PAY]
+            assert notices(bar.happens(Pay(CASH))) == [TapNotice.NOTHING_TO_PAY]
         bar.cancel()
     order(bar, 650)
     bar.hold(poor)
     bar.now_us += (DECLINED_ORDER_TIMEOUT_S + 1) * 1_000_000
     assert bar.happens(OrderTimedOut()) == []
-    assert notices(bar.happens(PayCash())) == [TapNotice.NOTHING_TO_PAY] and len(bar.sales) == 1
+    assert notices(bar.happens(Pay(CASH))) == [TapNotice.NOTHING_TO_PAY] and len(bar.sales) == 1
 
 
 @pytest.mark.proves("S3.2")
 @scenario
 def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Counter) -> None:
     order(bar, 650)
-    assert notices(bar.happens(PayCard())) == [TapNotice.AT_TERMINAL]
+    assert notices(bar.happens(Pay(CARD))) == [TapNotice.AT_TERMINAL]
     request = bar.at_terminal[-1][1]
-    for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+    for event in (
+        Arm(bar.basket(1, 9)),
+        VoidLast(bytes(16)),
+        Pay(CASH),
+        Pay(CARD),
+        Pay(WRISTBAND),
+        Pay(PaymentMethod.VOUCHER),
+    ):
         assert notices(bar.happens(event)) == [TapNotice.AT_TERMINAL]
     for said in (bar.mistype(), bar.served(), bar.not_served(), bar.hold(world.chip(2000))):
         assert notices(said) == [TapNotice.AT_TERMINAL]
@@ -235,9 +241,9 @@ def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Co
     assert bar.at_terminal == [(650, request)] and tenders(bar) == [[(CARD, 650)]]
     assert bar.sales[0].tenders[0].reference == b"***1234 77"
     order(bar, 1000)
-    bar.happens(PayCash(400))
+    bar.happens(Pay(CASH, 400))
     for _ in range(2):
-        bar.happens(PayCard())
+        bar.happens(Pay(CARD))
         said = bar.happens(CardCharged())
         bar.void_last()
     assert notices(said) == [TapNotice.STILL_TO_PAY], "the cash goes back too"
@@ -246,26 +252,33 @@ def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Co
 @scenario
 def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCard())
+    bar.happens(Pay(CARD))
     [said] = bar.happens(CardNotCharged("it was refused"))
     assert "not charged: it was refused" in format_line(said, EUR) and bar.half is None
-    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)]]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)]]
 
 
 @scenario
 def test_what_a_silent_terminal_did_is_read_there_by_staff(world: World, bar: Counter) -> None:
     order(bar, 1000)
-    bar.happens(PayCash(400))
-    bar.happens(PayCard())
+    bar.happens(Pay(CASH, 400))
+    bar.happens(Pay(CARD))
     assert notices(bar.happens(CardResultUnknown())) == [TapNotice.ASK_TERMINAL]
     assert notices(bar.restart()) == [TapNotice.ASK_TERMINAL], "the power went meanwhile"
-    for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+    for event in (
+        Arm(bar.basket(1, 9)),
+        VoidLast(bytes(16)),
+        Pay(CASH),
+        Pay(CARD),
+        Pay(WRISTBAND),
+        Pay(PaymentMethod.VOUCHER),
+    ):
         assert notices(bar.happens(event)) == [TapNotice.ASK_TERMINAL]
     for said in (bar.mistype(), bar.served(), bar.not_served(), bar.cancel(), bar.hold(world.chip(2000))):
         assert notices(said) == [TapNotice.ASK_TERMINAL]
     assert len(bar.at_terminal) == 1, "it is not asked again"
     bar.happens(CardNotCharged())
-    bar.happens(PayCard())
+    bar.happens(Pay(CARD))
     bar.cancel()
     assert isinstance(bar.machine.phase, ConfirmingCharge)
     assert settled(bar.happens(CardCharged())) and tenders(bar) == [[(CASH, 400), (CARD, 600)]]
@@ -274,15 +287,15 @@ def test_what_a_silent_terminal_did_is_read_there_by_staff(world: World, bar: Co
 @scenario
 def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCard())
+    bar.happens(Pay(CARD))
     request = bar.at_terminal[-1][1]
     assert isinstance(bar.machine.phase, AwaitingTerminal)
     bar.terminal_said(CardResultUnknown(), request)
     assert bar.terminal_said(CardResultUnknown(), request) == []
     bar.happens(CardNotCharged())
-    bar.happens(PayCash())
+    bar.happens(Pay(CASH))
     order(bar, 100)
-    bar.happens(PayCash())
+    bar.happens(Pay(CASH))
     assert notices(bar.terminal_said(CardCharged(), request)) == [TapNotice.CHARGED_AFTER_ALL]
 
 
@@ -290,21 +303,27 @@ def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) 
 def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(300))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
-    bar.happens(PayCash(200))
-    bar.happens(PayCard())
+    bar.happens(Pay(CASH, 200))
+    bar.happens(Pay(CARD))
     bar.happens(CardCharged(b"77"))
-    assert notices(bar.void_last()) == notices(bar.void_last()) == [TapNotice.ONLY_CARD], "typed twice it is still one"
-    assert notices(bar.happens(PayCash())) == notices(bar.happens(PayWristband())) == [TapNotice.ONLY_CARD]
-    assert notices(bar.hold(chip)) == [TapNotice.ONLY_CARD]
-    bar.happens(PayCard())
+    assert notices(bar.void_last()) == notices(bar.void_last()) == [HANDLERS[PaymentMethod.CARD].refund_notice], (
+        "typed twice it is still one"
+    )
+    assert (
+        notices(bar.happens(Pay(CASH)))
+        == notices(bar.happens(Pay(WRISTBAND)))
+        == [HANDLERS[PaymentMethod.CARD].refund_notice]
+    )
+    assert notices(bar.hold(chip)) == [HANDLERS[PaymentMethod.CARD].refund_notice]
+    bar.happens(Pay(CARD))
     assert bar.at_terminal[-1][0] == -500
     bar.happens(CardResultUnknown())
     assert notices(bar.happens(CardCharged(b"78"))) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCard())) == [TapNotice.ONLY_CASH]
-    assert notices(bar.happens(PayCash())) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash())) == [TapNotice.ONLY_WRISTBAND]
+    assert notices(bar.happens(Pay(CARD))) == [HANDLERS[PaymentMethod.CASH].refund_notice]
+    assert notices(bar.happens(Pay(CASH))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(CASH))) == [HANDLERS[PaymentMethod.WRISTBAND].refund_notice]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
     assert tenders(bar)[1] == [(CARD, -500), (CASH, -200), (WRISTBAND, -300)]
     assert bar.sales[1].about == bar.sales[0].nonce
@@ -315,13 +334,13 @@ def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
 def test_what_was_begun_to_be_given_back_is_given_back_whole(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayCash(200))
-    bar.happens(PayWristband())
+    bar.happens(Pay(CASH, 200))
+    bar.happens(Pay(WRISTBAND))
     bar.hold(chip)
     bar.void_last()
     assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY]
     assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST]
-    bar.happens(PayCash())
+    bar.happens(Pay(CASH))
     assert tenders(bar)[1] == [(WRISTBAND, -800), (CASH, -200)] and balance(bar, chip) == 2000
 
 
@@ -331,7 +350,7 @@ def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(worl
     order(bar, 300, -500)
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1200
     order(bar, -400)
-    [given] = settled(bar.happens(PayCash()))
+    [given] = settled(bar.happens(Pay(CASH)))
     assert format_line(given, EUR) == "GREEN  a beer: EUR 4.00 given back in cash"
     assert tenders(bar) == [[(WRISTBAND, -200)], [(CASH, -400)]]
 
@@ -352,11 +371,11 @@ def test_where_nothing_is_due_the_order_is_sold_at_once(world: World, bar: Count
 def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(world: World, bar: Counter) -> None:
     chip: Chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(300))
+    bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip, killed_before=CommitEntry)
     assert notices(bar.restart()) == [TapNotice.UNFINISHED_AT_START] and isinstance(bar.machine.phase, Unfinished)
     assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY]
-    bar.happens(PayWristband())
+    bar.happens(Pay(WRISTBAND))
     bar.hold(chip, killed_before=CommitEntry)
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY, TapNotice.UNFINISHED_AT_START]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1000
@@ -367,34 +386,45 @@ def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(wor
 @scenario
 def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCash(1000), killed_before=RecordSale)
+    bar.happens(Pay(CASH, 1000), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.sales, "nothing was sold: it is rung up again"
     order(bar, 650)
-    bar.happens(PayCash(1000), killed_before=Show)
+    bar.happens(Pay(CASH, 1000), killed_before=Show)
     [told] = bar.restart()
     assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in format_line(told, EUR)
-    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+    for event in (
+        Arm(bar.basket(650, 99)),
+        VoidLast(bytes(16)),
+        Pay(CASH),
+        Pay(CARD),
+        Pay(WRISTBAND),
+        Pay(PaymentMethod.VOUCHER),
+    ):
         assert notices(bar.happens(event)) == [TapNotice.SOLD_BEFORE_RESTART]
     for said in (bar.mistype(), bar.cancel(), bar.not_served()):
         assert notices(said) == [TapNotice.SOLD_BEFORE_RESTART]
     assert notices(bar.served()) == [TapNotice.PAID_SEEN] and bar.half is None
     order(bar, 100)
-    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
 
 
 def test_a_reader_that_is_no_till_puts_nothing_onto_a_wristband(world: World) -> None:
     bar, chip = world.counter("bar", Role.READER), world.chip(1000)
     order(bar, -400)
     assert reds(bar.hold(chip)) and balance(bar, chip) == 1000
-    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, -400)]]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, -400)]]
 
 
 @scenario
 def test_an_order_has_no_more_parts_than_its_sale_has_room_for(world: World, bar: Counter) -> None:
     order(bar, 1000)
     for _ in range(SALE_TENDERS_MAX - 1):
-        assert notices(bar.happens(PayCash(10))) == [TapNotice.STILL_TO_PAY]
-    for event in (PayCash(10), PayWristband(10), PayVoucher(make_voucher_number(MAC_KEY, 10, 1))):
+        assert notices(bar.happens(Pay(CASH, 10))) == [TapNotice.STILL_TO_PAY]
+    for event in (
+        Pay(CASH, 10),
+        Pay(WRISTBAND, 10),
+        Pay(PaymentMethod.VOUCHER, reference=make_voucher_number(MAC_KEY, 10, 1)),
+    ):
         [said] = bar.happens(event)
         assert notices([said]) == [TapNotice.TOO_MANY_PARTS] and "EUR 8.50" in format_line(said, EUR)
-    assert settled(bar.happens(PayCash())) and len(bar.sales[0].tenders) == SALE_TENDERS_MAX
+    assert settled(bar.happens(Pay(CASH))) and len(bar.sales[0].tenders) == SALE_TENDERS_MAX

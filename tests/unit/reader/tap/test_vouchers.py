@@ -5,15 +5,18 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 from mesh.views.register.voucher_number import group_digits, make_voucher_number, strip_separators, voucher_value
 from mesh.views.wristbands.view import WristbandsView
 from reader.display.lines import format_line
 from reader.display.panel_parts import Choice
 from reader.display.panels import steady_panel, transient_panel
+from reader.payments import voucher
+from reader.payments.handler import Pay
+from reader.payments.table import HANDLERS
 from reader.screen.command_parser import parse_command
-from reader.tap.events import PayCash, PayVoucher, RecordSale, Screen, Show, TapNotice
+from reader.tap.events import RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
 from tests.counter import EUR, MAC_KEY, Counter, World, notices
 from tests.unit.reader.tap.test_tap_tenders import CASH, order, settled, tenders
@@ -52,56 +55,60 @@ def test_one_wrong_digit_or_two_that_changed_places_make_no_other_voucher() -> N
 
 def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
     for said in (f"voucher {group_digits(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, group_digits(TEN)):
-        assert parse_command(said, EUR) == PayVoucher(TEN)
-    assert parse_command("voucher", EUR) == PayVoucher()
+        assert parse_command(said, EUR) == Pay(VOUCHER, reference=TEN)
+    assert parse_command("voucher", EUR) == Pay(VOUCHER)
 
 
 @scenario
 def test_it_pays_what_it_is_worth_and_anything_else_pays_the_rest(world: World, bar: Counter) -> None:
     order(bar, 1300)
-    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.VOUCHER_PAYS_ALREADY]
+    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [voucher.ALREADY_APPLIED]
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY], "the power went"
-    assert notices(bar.happens(PayVoucher(make_voucher_number(MAC_KEY, 500, 2)))) == [TapNotice.STILL_TO_PAY]
-    [paid] = settled(bar.happens(PayCash(500)))
+    assert notices(bar.happens(Pay(VOUCHER, reference=make_voucher_number(MAC_KEY, 500, 2)))) == [
+        TapNotice.STILL_TO_PAY
+    ]
+    [paid] = settled(bar.happens(Pay(CASH, 500)))
     assert format_line(paid, EUR).endswith(
         "EUR 5.00 by voucher, EUR 5.00 by voucher, EUR 3.00 in cash; change EUR 2.00"
     )
     assert tenders(bar) == [[(VOUCHER, 500), (VOUCHER, 500), (CASH, 300)]]
     assert bar.sales[0].tenders[0].reference == FIVE.encode()
     order(bar, 1000)
-    assert settled(bar.happens(PayVoucher(TEN))) and isinstance(bar.machine.phase, Idle)
+    assert settled(bar.happens(Pay(VOUCHER, reference=TEN))) and isinstance(bar.machine.phase, Idle)
 
 
 @scenario
 def test_nobody_loses_the_rest_of_a_voucher_without_being_told(world: World, bar: Counter) -> None:
     order(bar, 650)
-    [asked] = bar.happens(PayVoucher(TEN))
-    assert notices([asked]) == [TapNotice.VOUCHER_WORTH_MORE] and "EUR 10.00" in format_line(asked, EUR)
-    panel = steady_panel(bar.machine, EUR, (Choice.SALE, Choice.CASH))
-    assert panel.choices[0] is Choice.VOUCHER and "lose EUR 3.50" in panel.staff
-    bar.happens(PayCash(100))
-    assert notices(bar.happens(PayVoucher())) == [TapNotice.VOUCHER_DIGITS], "more would be lost now"
-    bar.happens(PayVoucher(TEN))
-    assert settled(bar.happens(PayVoucher())) and tenders(bar) == [[(CASH, 100), (VOUCHER, 550)]]
+    [asked] = bar.happens(Pay(VOUCHER, reference=TEN))
+    assert notices([asked]) == [voucher.WORTH_MORE] and "EUR 10.00" in format_line(asked, EUR)
+    panel = steady_panel(bar.machine, EUR, (Choice.SALE, "cash"))
+    assert panel.choices[0] == "voucher" and "lose EUR 3.50" in panel.staff
+    bar.happens(Pay(CASH, 100))
+    assert notices(bar.happens(Pay(VOUCHER))) == [voucher.WRONG_LENGTH], "more would be lost now"
+    bar.happens(Pay(VOUCHER, reference=TEN))
+    assert settled(bar.happens(Pay(VOUCHER))) and tenders(bar) == [[(CASH, 100), (VOUCHER, 550)]]
 
 
 @scenario
 def test_a_number_that_is_none_changes_nothing(world: World, bar: Counter) -> None:
-    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.NOTHING_TO_PAY]
+    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.NOTHING_TO_PAY]
     order(bar, 1000)
     for number, notice in (
-        (TEN[:-1], TapNotice.VOUCHER_DIGITS),
-        (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", TapNotice.NO_VOUCHER),
-        (make_voucher_number(KEY, 1000, 1), TapNotice.NO_VOUCHER),
+        (TEN[:-1], voucher.WRONG_LENGTH),
+        (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", voucher.INVALID),
+        (make_voucher_number(KEY, 1000, 1), voucher.INVALID),
     ):
-        [said] = bar.happens(PayVoucher(number))
+        [said] = bar.happens(Pay(VOUCHER, reference=number))
         shown = transient_panel(said, EUR)
         assert notices([said]) == [notice] and "EUR 10.00 still to pay" in format_line(said, EUR)
         assert shown is not None and isinstance(bar.machine.phase, Armed)
-    assert settled(bar.happens(PayVoucher(TEN)))
+    assert settled(bar.happens(Pay(VOUCHER, reference=TEN)))
     order(bar, -400)
-    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.NOTHING_TO_PAY], "cups are no money on a voucher"
+    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [TapNotice.NOTHING_TO_PAY], (
+        "cups are no money on a voucher"
+    )
 
 
 @scenario
@@ -110,13 +117,13 @@ def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> N
 
     def pays(counter: Counter) -> list[Screen]:
         order(counter, 1000)
-        return counter.happens(PayVoucher(TEN))
+        return counter.happens(Pay(VOUCHER, reference=TEN))
 
     assert settled(pays(bar))
     for counter in (bar, other):
         [said] = pays(counter)
-        assert notices([said]) == [TapNotice.VOUCHER_USED] and "used before: bar A, " in format_line(said, EUR)
-        assert settled(counter.happens(PayCash()))
+        assert notices([said]) == [voucher.SPENT] and "used before: bar A, " in format_line(said, EUR)
+        assert settled(counter.happens(Pay(CASH)))
     assert settled(pays(apart)), "it cannot know"
     assert not world.vouchers(world.view).used_twice()
     world.fold(apart.log, 0)
@@ -128,25 +135,25 @@ def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> N
 @scenario
 def test_it_is_good_again_once_its_sale_went_back(world: World, bar: Counter) -> None:
     order(bar, 1300)
-    bar.happens(PayVoucher(TEN))
-    bar.happens(PayCash())
-    assert notices(bar.void_last()) == [TapNotice.ONLY_CASH]
-    assert notices(bar.happens(PayCash())) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash())) == [TapNotice.ONLY_VOUCHER]
-    assert steady_panel(bar.machine, EUR, ()).choices == (Choice.VOUCHER, Choice.CANCEL)
-    assert settled(bar.happens(PayVoucher())) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
+    bar.happens(Pay(VOUCHER, reference=TEN))
+    bar.happens(Pay(CASH))
+    assert notices(bar.void_last()) == [HANDLERS[PaymentMethod.CASH].refund_notice]
+    assert notices(bar.happens(Pay(CASH))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(CASH))) == [HANDLERS[PaymentMethod.VOUCHER].refund_notice]
+    assert steady_panel(bar.machine, EUR, ()).choices == ("voucher", Choice.CANCEL)
+    assert settled(bar.happens(Pay(VOUCHER))) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
     order(bar, 1300)
-    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.STILL_TO_PAY]
     [over] = bar.cancel()
     assert "Give the voucher back." in format_line(over, EUR)
     order(bar, 1000)
-    bar.happens(PayVoucher(TEN), killed_before=RecordSale)
+    bar.happens(Pay(VOUCHER, reference=TEN), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.half, "nothing was sold"
     order(bar, 1000)
-    bar.happens(PayVoucher(TEN), killed_before=Show)
+    bar.happens(Pay(VOUCHER, reference=TEN), killed_before=Show)
     assert notices(bar.restart()) == [TapNotice.SOLD_BEFORE_RESTART]
     assert bar.machine.partial is not None and bar.machine.partial.order.total_minor == 1000
-    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.SOLD_BEFORE_RESTART]
+    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.SOLD_BEFORE_RESTART]
 
 
 def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
@@ -154,4 +161,4 @@ def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
     bar = world.counter("bar A")
     bar.ring(Operation.SALE, 1000)
     order(bar, 1000)
-    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.VOUCHER_UNCHECKED]
+    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [voucher.NO_KEY]

@@ -227,7 +227,7 @@ def test_pace_remembers_a_bounded_number_of_moments() -> None:
     pace = VelocityTracker()
     for at in range(VELOCITY_SAMPLES_MAX + 10):
         pace.on_read(at.to_bytes(8, "big"), 1, at)
-    assert len(pace._order) == len(pace._sightings) == VELOCITY_SAMPLES_MAX
+    assert len(pace._expiry_queue) == len(pace._sightings) == VELOCITY_SAMPLES_MAX
 
 
 # -- The desk ------------------------------------------------------------------------------------------------------
@@ -248,7 +248,7 @@ def test_desk_says_once_that_an_answer_is_late_and_still_tells_when_it_comes(wor
     assert [desk.poll(None, patience_us, 0), desk.poll(None, patience_us, 0)] == [OnlineCheckState.UNANSWERED, None]
     assert desk.state(request.card, request.record_hash, patience_us) is OnlineCheckState.UNANSWERED
     assert desk.is_unresponsive(0), "the next guest need not wait ten seconds to hear the same"
-    assert desk.state(request.card, request.record_hash, patience_us, heard=1) is OnlineCheckState.UNKNOWN_THERE
+    assert desk.state(request.card, request.record_hash, patience_us, acknowledged=1) is OnlineCheckState.UNKNOWN_THERE
     assert not desk.is_unresponsive(1)
     found = answer(chip, allowed_minor=1)
     assert [desk.poll(found, patience_us, 1), desk.poll(found, patience_us, 1)] == [OnlineCheckState.ANSWERED, None]

@@ -1,0 +1,40 @@
+"""Bank cards: the card terminal (:mod:`reader.bank_cards`) charges or refunds the whole amount due."""
+
+from __future__ import annotations
+
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _
+from reader.messages import type_or_touch
+from reader.orders.order import CheckoutOrder
+from reader.payments.handler import (
+    AwaitTerminal,
+    Pay,
+    PaymentContext,
+    PaymentDecision,
+    PaymentEquipment,
+    PaymentHandler,
+    PaymentNotice,
+)
+
+
+class BankCardHandler(PaymentHandler):
+    method = PaymentMethod.CARD
+    command = "card"
+    label = _("Card")
+    manner = "by card"
+    amount_text = _("{amount} by card")
+    refund_notice = PaymentNotice(
+        "only_card",
+        _("BY CARD"),
+        _("It was paid by card."),
+        _("{amount} was paid by card, and goes back on the card: {choose}."),
+        type_or_touch("type 'card'", label),
+    )
+    refund_instruction = _("On the card that paid it.")
+    unavailable_text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
+
+    def is_offered(self, equipment: PaymentEquipment) -> bool:
+        return equipment.has_card_terminal
+
+    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+        return AwaitTerminal()

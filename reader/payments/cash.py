@@ -1,0 +1,51 @@
+"""Cash: accepted while the drawer is open. Less than the amount due pays a part; more produces change."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _
+from reader.messages import type_or_touch
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments.handler import (
+    Pay,
+    PaymentContext,
+    PaymentDecision,
+    PaymentEquipment,
+    PaymentHandler,
+    PaymentNotice,
+)
+
+
+class CashHandler(PaymentHandler):
+    method = PaymentMethod.CASH
+    command = "cash"
+    example = "cash 20.00"
+    label = _("Cash")
+    manner = "in cash"
+    amount_text = _("{amount} in cash")
+    refund_notice = PaymentNotice(
+        "only_cash",
+        _("IN CASH"),
+        _("It was paid in cash."),
+        _("{amount} was paid in cash, and goes back in cash: take it from the drawer and {choose}."),
+        type_or_touch("type 'cash'", label),
+    )
+    refund_instruction = _("In cash, as it was paid.")
+    unavailable_text = _(
+        "the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'"
+    )
+    opens_drawer = True
+
+    def is_offered(self, equipment: PaymentEquipment) -> bool:
+        return equipment.has_open_drawer
+
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
+        return Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.command] else None
+
+    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+        due, tendered = order.due_minor, request.amount_minor
+        if tendered is None or due < 0 or order.refunds_due:
+            return OrderPayment(self.method, due)
+        return OrderPayment(self.method, min(due, tendered))

@@ -1,0 +1,17 @@
+"""Goods given away. The SALE format defines this method, so receipts can show it, but staff cannot choose it."""
+
+from __future__ import annotations
+
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _
+from reader.payments.cash import CashHandler
+from reader.payments.handler import PaymentHandler
+
+
+class GiftHandler(PaymentHandler):
+    method = PaymentMethod.GIVEN
+    command = ""
+    label = _("Given free")
+    manner = "as a gift"
+    amount_text = _("{amount} as a gift")
+    refund_notice = CashHandler.refund_notice

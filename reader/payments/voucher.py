@@ -1,0 +1,123 @@
+"""Paper vouchers, verified offline by the MAC in their number (docs/spec/voucher.md).
+
+1. A voucher pays once, up to its value, and gives no change. If the guest would lose value, staff must confirm.
+2. A voucher is spent if any log stored here redeems it. A double redemption while offline is reported later.
+3. A rejected voucher leaves the order unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _
+from mesh.views.register.voucher_number import VOUCHER_DIGITS, is_voucher_number, strip_separators, voucher_value
+from reader.messages import type_or_touch
+from reader.orders.local_time import format_local_time
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments.handler import (
+    Pay,
+    PaymentContext,
+    PaymentDecision,
+    PaymentHandler,
+    PaymentNotice,
+    PaymentRejected,
+    PendingPayment,
+)
+
+_CHOOSE: Final = type_or_touch("type 'voucher'", _("Voucher"))
+WRONG_LENGTH: Final = PaymentNotice(
+    "voucher_digits",
+    _("TYPE IT AGAIN"),
+    _("One moment, please."),
+    _("A voucher has 20 digits, and {note} were typed: type them again. {amount} still to pay."),
+)
+NO_KEY: Final = PaymentNotice(
+    "voucher_unchecked",
+    _("NO VOUCHERS"),
+    _("This bar takes no vouchers yet."),
+    _("This device cannot check vouchers yet: connect it to another device. {amount} still to pay."),
+)
+INVALID: Final = PaymentNotice(
+    "no_voucher",
+    _("NO VOUCHER"),
+    _("This number is not known here."),
+    _(
+        "No voucher of this event has this number: type it again, or have it paid in another way. {amount} still to "
+        "pay."
+    ),
+    is_decline=True,
+)
+ALREADY_APPLIED: Final = PaymentNotice(
+    "voucher_pays_already",
+    _("PAYS ALREADY"),
+    _("This voucher pays for your order already."),
+    _("This voucher pays for this order already. {amount} still to pay."),
+)
+SPENT: Final = PaymentNotice(
+    "voucher_used",
+    _("USED BEFORE"),
+    _("This voucher was used before."),
+    _("This voucher was used before: {note}. It pays nothing more. {amount} still to pay."),
+    is_decline=True,
+)
+WORTH_MORE: Final = PaymentNotice(
+    "voucher_worth_more",
+    _("VOUCHER"),
+    "",
+    _(
+        "The voucher is worth {note}, and {amount} is to be paid: nothing is given back for the rest. Type 'voucher' "
+        "to take it all the same, or have it paid in another way."
+    ),
+    is_question=True,
+)
+
+
+class VoucherHandler(PaymentHandler):
+    method = PaymentMethod.VOUCHER
+    command = "voucher"
+    example = "voucher 6500-0482-9301-6529-5926"
+    prompt = "voucher number"
+    prompt_example = "voucher 6500-..."
+    label = _("Voucher")
+    manner = "by voucher"
+    amount_text = _("{amount} by voucher")
+    refund_notice = PaymentNotice(
+        "only_voucher",
+        _("BY VOUCHER"),
+        _("It was paid by voucher."),
+        _("{amount} was paid by voucher: give it back, and {choose}. Then it is good again."),
+        _CHOOSE,
+    )
+    refund_instruction = _("Give the voucher back: it is good again.")
+    is_token = True
+    return_token_text = _("Give the voucher back.")
+
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
+        if words[:1] == [self.command]:
+            return Pay(self.method, reference=strip_separators("".join(words[1:])))
+        scanned = strip_separators("".join(words))  # A barcode scanner types only the number.
+        return Pay(self.method, reference=scanned) if is_voucher_number(scanned) else None
+
+    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+        if order.refunds_due:
+            return order.refunds_due[0]
+        number, terms = request.reference or (context.pending or request).reference, context.terms
+        if len(number) != VOUCHER_DIGITS:
+            return PaymentRejected(WRONG_LENGTH, str(len(number)))
+        if terms is None or terms.card_mac_key is None:
+            return PaymentRejected(NO_KEY)
+        value_minor, reference = voucher_value(terms.card_mac_key, number), number.encode()
+        if value_minor is None:
+            return PaymentRejected(INVALID)
+        if any(payment.reference == reference for payment in order.payments):
+            return PaymentRejected(ALREADY_APPLIED)
+        if uses := context.voucher_uses(reference):
+            return PaymentRejected(SPENT, f"{context.name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}")
+        if value_minor > order.due_minor and request.reference:
+            value, loss = terms.currency.format(value_minor), terms.currency.format(value_minor - order.due_minor)
+            attendee = _("Your voucher is worth {value}. Nothing is given back for the rest.").format(value=value)
+            staff = _("The guest would lose {loss}: {choose} to take it all the same, or have it paid in another way.")
+            return PendingPayment(request, order, WORTH_MORE, value, attendee, staff.format(loss=loss, choose=_CHOOSE))
+        return OrderPayment(self.method, min(value_minor, order.due_minor), reference)

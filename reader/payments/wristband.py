@@ -1,0 +1,44 @@
+"""Wristbands, the default method. `wristband` re-arms a declined order; `part 8.00` limits the next tap's amount."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _
+from reader.orders.intent import next_basket
+from reader.orders.order import CheckoutOrder
+from reader.payments.handler import (
+    AwaitWristband,
+    Pay,
+    PaymentContext,
+    PaymentDecision,
+    PaymentHandler,
+    PaymentNotice,
+    PaymentRejected,
+)
+
+
+class WristbandHandler(PaymentHandler):
+    method = PaymentMethod.WRISTBAND
+    command = "wristband"
+    prompt = "part"
+    example = prompt_example = "part 8.00"
+    label = _("Wristband")
+    manner = "by wristband"
+    amount_text = _("{amount} by wristband")
+    refund_notice = PaymentNotice(
+        "only_wristband",
+        _("BY WRISTBAND"),
+        _("Please hold the wristband that paid to the reader."),
+        _("{amount} was paid by wristband, and goes back on that wristband: hold it to the reader."),
+    )
+    uses_antenna = True
+
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
+        return Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.prompt] else None
+
+    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+        if order.refunds_due and order.due_minor > 0:  # The order reverses a credit, such as a returned deposit.
+            return PaymentRejected(self.refund_notice)
+        return AwaitWristband(next_basket(order, request.amount_minor))
