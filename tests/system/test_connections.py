@@ -101,7 +101,7 @@ async def test_restarts_and_self_dials_are_not_duplicates(bars):
     async with running(bars[1].directory) as hub:
         hub.settings = replace(hub.settings, listen=Endpoint(HOST, hub.port), peers=(Endpoint(HOST, hub.port),))
         await hub.move("north")
-        await until(lambda: hub._company.overlay._static_nodes())  # noqa: PLW0108
+        await until(lambda: hub._peer_manager.overlay._static_nodes())  # noqa: PLW0108
         for _ in range(3):
             async with running(bars[0].directory, hub) as bar:
                 await until(lambda: bar.device.node.links)
@@ -130,7 +130,7 @@ async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch
         await until(lambda: one.device.node.links and other.device.node.links)
         (first,) = one.links.values()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(one._company.dial, other.device.certificate.node, (HOST, other.port))
+            nursery.start_soon(one._peer_manager.dial, other.device.certificate.node, (HOST, other.port))
             await until(lambda: first.closing or not nursery.child_tasks)
             assert first.closing is None if is_first_preferred else NEWER_LINK in first.closing
             assert not notes + duplicates(one) + duplicates(other)

@@ -280,7 +280,7 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
       parcel[5] ^= 1;  // Now it has a key id that no device knows.
       await storeChunk(carried.get({name!r}), parcel.buffer);
       const file = new File([await (await pack()).arrayBuffer()], 'carried');
-      await forget([...carried.keys()]);
+      await deleteChunks([...carried.keys()]);
       await load(file);
     }})()""")
     phone.walk("south")

@@ -60,7 +60,7 @@ def z_report_lines(
     yield row(*map(say, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
     for rate, amount in _rates_descending(day):
         yield row(_rate_label(rate, say), money(amount.gross_minor), *_vat_columns(amount, money))
-    yield row(f" {say(_('Sum'))}", money(_turnover(day).gross_minor), *_vat_columns(_turnover(day), money))
+    yield row(" " + say(_("Sum")), money(_turnover(day).gross_minor), *_vat_columns(_turnover(day), money))
     if day.out or day.back or day.deposits_minor:
         cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
         yield row(say(_("Deposits")), money(day.deposits_minor), "", say(cups).rjust(9))
@@ -77,7 +77,7 @@ def z_report_lines(
             )
             parts = f"  {say(both)}" if total.back_minor else ""
             yield row(f" {say(name)}", money(total.in_minor - total.back_minor)) + parts
-    yield row(f" {say(_('Sum'))}", money(day.sold_minor))
+    yield row(" " + say(_("Sum")), money(day.sold_minor))
     if any(total.quantity for total in day.reduced.values()):
         yield ""
         yield say(_("NOT PAID IN FULL"))
@@ -90,15 +90,15 @@ def z_report_lines(
         yield say(_("SOLD BY"))
         for number, cashier in sorted(day.cashiers.items()):
             yield row(
-                f" {(heading.name_of(number) or say(_('Nobody')))[:18]}", money(cashier.minor), str(cashier.receipts)
+                " " + (heading.name_of(number) or say(_("Nobody")))[:18], money(cashier.minor), str(cashier.receipts)
             )
     yield from _drawer_lines(day, row, money, say)
     if is_closed:
         yield ""
         yield row(say(_("TOTAL SINCE THE FIRST")), "", say(_("absolute")))
         closing = day.closing
-        yield row(f" {say(_('before'))}", money(day.total_before_minor), money(day.absolute_before_minor))
-        yield row(f" {say(_('after'))}", money(closing.total_minor), money(closing.absolute_minor))
+        yield row(" " + say(_("before")), money(day.total_before_minor), money(day.absolute_before_minor))
+        yield row(" " + say(_("after")), money(closing.total_minor), money(closing.absolute_minor))
 
 
 def _drawer_lines(
@@ -107,7 +107,7 @@ def _drawer_lines(
     drawer, cash = day.drawer, day.tenders[PaymentMethod.CASH]
     yield ""
     yield translate(_("DRAWER"))
-    yield row(f" {translate(_('Float'))}", money(drawer.float_minor))
+    yield row(" " + translate(_("Float")), money(drawer.float_minor))
     for name, amount in (
         (_("Cash sales"), cash.in_minor),
         (_("Cash back"), -cash.back_minor),
@@ -118,11 +118,11 @@ def _drawer_lines(
         if amount:
             yield row(f" {translate(name)}", money(amount))
     for amount, note in drawer.taken_out:
-        yield row(f" {(note or translate(_('Taken out')))[:18]}", money(-amount))
+        yield row(" " + (note or translate(_("Taken out")))[:18], money(-amount))
     if drawer.counted_minor is not None:
-        yield row(f" {translate(_('Expected'))}", money(day.expected_minor))
-        yield row(f" {translate(_('Counted'))}", money(drawer.counted_minor))
-        yield row(f" {translate(_('DIFFERENCE'))}", money(drawer.counted_minor - day.expected_minor))
+        yield row(" " + translate(_("Expected")), money(day.expected_minor))
+        yield row(" " + translate(_("Counted")), money(drawer.counted_minor))
+        yield row(" " + translate(_("DIFFERENCE")), money(drawer.counted_minor - day.expected_minor))
 
 
 def _justify(left: str, right: str) -> str:
@@ -140,7 +140,7 @@ def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
 
 
 def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
-    return f" {translate(_('no VAT stated'))}" if rate is None else f" {rate / 100:g} %"
+    return " " + translate(_("no VAT stated")) if rate is None else f" {rate / 100:g} %"
 
 
 def _turnover(day: BusinessDay) -> VatTotal:
