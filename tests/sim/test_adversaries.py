@@ -171,7 +171,7 @@ def test_revoked_device_is_disconnected_and_its_later_sales_are_invalid(seed: in
 def test_restored_backup_causes_no_fork_and_recovers_from_peers(seed: int) -> None:
     world = simulate_with(Adversary.RESTORED_BACKUP, seed)
     restored = adversary_of(world)
-    assert restored.is_honest and restored.stats.boots >= 2
+    assert restored.is_honest and restored.boots >= 2
     for process in processes(world):
         assert len([log for log in logs_of(process, restored).values() if log.genesis.lane is Lane.MONEY]) >= 2
         assert process.node.untrusted_from == {}

@@ -114,7 +114,7 @@ def failed_seeds() -> list[dict[str, Any]]:
     return found
 
 
-@pytest.mark.parametrize("once", [pytest.param(seed, id=seed["name"]) for seed in failed_seeds()])
+@pytest.mark.parametrize("regression", [pytest.param(seed, id=seed["name"]) for seed in failed_seeds()])
 @pytest.mark.full
 def test_regression_seed_passes(regression: dict[str, Any]) -> None:
     text = regression["scenario"]

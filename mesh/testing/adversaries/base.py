@@ -51,6 +51,10 @@ class AdversaryProcess(SimProcess):
         super().__init__(world, enrolled, storage, zone, rng)
         self.simulation = world
         self.attack_rng = world.make_rng(f"adversary {self.name} {world.clock.now_us}")
+        self.setup()
+
+    def setup(self) -> None:
+        """Initialise the subclass's state, before the process starts."""
 
     def append_all(
         self,

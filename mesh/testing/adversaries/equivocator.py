@@ -7,7 +7,6 @@ either aborts the sale or claims a higher amount.
 
 from __future__ import annotations
 
-import random
 from enum import Enum, auto
 from typing import Final
 
@@ -23,7 +22,6 @@ from mesh.testing.scenario import Adversary
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.network import ConnectionEnd
 from mesh.testing.virtual.storage import SimStorage
 
@@ -78,13 +76,11 @@ class Equivocator(AdversaryProcess):
 
     kind = Adversary.EQUIVOCATOR
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
+        world, storage = self.simulation, self.storage
         twin_storage = SimStorage(world.clock, self.attack_rng, storage.fsync_ms, world.batch_pool)
         twin_storage.own, twin_storage.replica = storage.own.copy(), storage.replica.copy()
-        self.twin = TwinProcess(world, enrolled, twin_storage, zone, self.attack_rng)
+        self.twin = TwinProcess(world, self.enrolled, twin_storage, self.node.zone, self.attack_rng)
         self.twin.links = self.links
         self._twin_links: set[int] = set()
         self._growth = BranchGrowth.EQUAL
@@ -113,12 +109,12 @@ class Equivocator(AdversaryProcess):
 
     def _update_twin(self, batch: EntryBatch) -> None:
         """Give the twin the batch just appended or, from the fork on, its rivals."""
-        kind, body = batch.fields[-1][5], batch.fields[-1][6]
+        *_, prev, _time_ms, kind, body = batch.fields[-1]
         if self._rival_head is None and kind == Kind.TAP and not self._honest_sales:
             self._growth = self.attack_rng.choice(list(BranchGrowth))
             if len(batch.entries) > 1:
                 self.twin.adopt(validate_batch(batch.log_id, batch.entries[:-1]))
-            self._rival_head = Position(batch.last_seq - 1, batch.fields[-1][3])
+            self._rival_head = Position(batch.last_seq - 1, prev)
             self._sign_rivals(batch.log_id, [self._make_rival(body)])
         elif self._rival_head is None:
             self._honest_sales -= kind == Kind.TAP

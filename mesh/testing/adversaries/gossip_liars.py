@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import replace
 from typing import Final
 
@@ -25,10 +24,7 @@ from mesh.replication.messages import (
 )
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.network import ConnectionEnd
-from mesh.testing.virtual.storage import SimStorage
 
 LIE_PROBABILITY: Final = 0.4
 SEQ_EXCESS_MAX: Final = 1000
@@ -120,10 +116,7 @@ class Flooder(AdversaryProcess):
 
     kind = Adversary.FLOODER
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._volleys = 0
         self._large_entries = 0
 

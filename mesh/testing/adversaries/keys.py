@@ -6,7 +6,6 @@ devices remain honest and must not be accused.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from typing import Final
 
@@ -22,9 +21,7 @@ from mesh.testing.scenario import Adversary
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.network import ConnectionEnd
-from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 
 REVOKED_AT: Final = (0.3, 0.5)
@@ -47,10 +44,7 @@ class RevokedSeller(AdversaryProcess):
 
     kind = Adversary.REVOKED
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._has_forked = False
 
     @property
@@ -81,12 +75,13 @@ class RevokedSeller(AdversaryProcess):
     def _fork(self, batch: EntryBatch) -> None:
         """Sign a more expensive sale at the same seq. The revocation cutoff will select one of the two."""
         self._has_forked = True
-        rival = inflate_sale(decode_tap(batch.fields[-1][6]), self.enrolled, self.attack_rng)
+        *_, prev, _time_ms, _kind, body = batch.fields[-1]
+        rival = inflate_sale(decode_tap(body), self.enrolled, self.attack_rng)
         links = self.live_links()
         if rival is None or not links or not self.alive:
             return
         chain = self.storage.own.read_entries(batch.log_id, Segment(0, 0, batch.last_seq - 1))
-        before = Position(batch.last_seq - 1, batch.fields[-1][3])
+        before = Position(batch.last_seq - 1, prev)
         entries = chain + self.sign_chain(before, batch.log_id, [(Kind.TAP, rival.encode())])
         self.push(self.attack_rng.choice(links), batch.log_id, entries[:BATCH_ENTRIES_MAX])
 

@@ -7,7 +7,6 @@ seconds after each violation, the adversary checks the link itself rather than t
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from functools import partial
 from typing import Final
@@ -23,10 +22,8 @@ from mesh.replication.frontier import Segment
 from mesh.replication.messages import Hello, Want, encode_message
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice, make_impostor_authority
+from mesh.testing.virtual.authority import make_impostor_authority
 from mesh.testing.virtual.network import ConnectionEnd
-from mesh.testing.virtual.storage import SimStorage
 
 ATTACK_INTERVAL_S: Final = (1.0, 4.0)
 BAD_HELLO_PROBABILITY: Final = 0.4
@@ -47,10 +44,7 @@ class RuleBreaker(AdversaryProcess):
 
     kind = Adversary.RULE_BREAKER
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._bad_hellos: dict[int, bytes] = {}
         """Bytes to send instead of `Hello`, by link. The link is muted afterwards."""
         self._mute: set[int] = set()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from typing import Final
 
@@ -15,9 +14,6 @@ from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice
-from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from reader.card import seal
 
@@ -40,10 +36,7 @@ class Forger(AdversaryProcess):
 
     kind = Adversary.FORGER
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._seen: list[TapBody] = []
 
     def start(self) -> None:
@@ -93,10 +86,7 @@ class Brancher(AdversaryProcess):
 
     kind = Adversary.BRANCHER
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._logs = 0
 
     def start(self) -> None:

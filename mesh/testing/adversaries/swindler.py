@@ -6,7 +6,6 @@ which :mod:`mesh.testing.invariants.audit` verifies entry by entry.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -22,9 +21,6 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import EnrolledDevice
-from mesh.testing.virtual.storage import SimStorage
 from reader.card import seal
 
 SWINDLES_EVERY_S: Final = (2.0, 6.0)
@@ -39,10 +35,7 @@ class Swindler(AdversaryProcess):
 
     kind = Adversary.SWINDLER
 
-    def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
-    ) -> None:
-        super().__init__(world, enrolled, storage, zone, rng)
+    def setup(self) -> None:
         self._swindles: tuple[Callable[[TapBody], None], ...] = (
             self._top_up,
             self._refund,

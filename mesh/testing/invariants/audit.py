@@ -138,12 +138,8 @@ def _load_log(device: SimDevice, log_id: bytes, enrolled: Mapping[bytes, SimDevi
     cutoff = None
     if author is not None and author.certificate.serial in cutoffs:
         cutoff = _ancestors(decoded, cutoffs[author.certificate.serial].get(log_id))
-    return _AuditedLog(
-        author,
-        {identifier[:16]: entry for identifier, entry in decoded.items()},
-        _first_untrusted_seq(decoded, key),
-        cutoff,
-    )
+    by_prefix = {identifier[:16]: entry for identifier, entry in decoded.items()}
+    return _AuditedLog(author, by_prefix, _first_untrusted_seq(decoded, key), cutoff)
 
 
 def _first_untrusted_seq(entries: Mapping[bytes, Entry], key: bytes) -> int | None:

@@ -81,8 +81,8 @@ def _check_durable_before_visible(world: World) -> Iterator[str]:
     for device, to in world.truth.sent_before_durable:
         yield f"{device} sent {to} its own entries before they were durable"
     for holder in world.honest:
-        if holder.stats.broken_durability_claims:
-            yield f"{holder.name} lost entries reported as durable in {holder.stats.broken_durability_claims} logs"
+        if holder.broken_durability_claims:
+            yield f"{holder.name} lost entries reported as durable in {holder.broken_durability_claims} logs"
 
 
 def _check_nothing_lost(world: World) -> Iterator[str]:

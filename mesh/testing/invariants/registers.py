@@ -19,7 +19,7 @@ def check_registers(world: World) -> Iterator[str]:
         entries = list(newest_first(logs, device.storage.own.read_entries))[::-1]
         partial_order = device.checkout.machine.partial
         unreported = sum(request.amount_minor for request in device.card_terminal.unreported)
-        if unreported and device.stats.boots == 1:
+        if unreported and device.boots == 1:
             yield f"{device.name} did not report a late bank card charge of {unreported}, although it never restarted"
         for problem in reconcile_register(
             world.truth.drawers[device.name], device.card_terminal.charged_minor - unreported, entries, partial_order

@@ -17,7 +17,7 @@ from typing import Final
 import trio
 
 from mesh.testing.shell.machine import ChangeSignal, SimMachine
-from reader.chips.emulator import ChipResponse, activate_chip
+from reader.chips.emulator import EmulatorResponse, activate_chip
 from reader.chips.image import CardImage, sealed_slots
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, INS_UPDATE_BINARY, IsoDepChip
 from reader.chips.ntag21x import FAST_READ, SLOT_PAGES, WRITE, Ntag21xChip
@@ -149,7 +149,7 @@ class CheckoutHardware:
         self.remove_wristband()
 
     def _transceive(
-        self, band: EmulatedWristband, respond: Callable[[bytes, bytes], ChipResponse], command: bytes
+        self, band: EmulatedWristband, respond: Callable[[bytes, bytes], EmulatorResponse], command: bytes
     ) -> bytes:
         self._machine.spend_time(self._rng.uniform(*EXCHANGE_S))
         if self._band is not band:

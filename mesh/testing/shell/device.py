@@ -92,9 +92,7 @@ class ShellHost:
         return [*self.screens, *(self.checkout.screens if self.checkout else ())]
 
     async def complete_orders(self, orders: Iterable[ScriptedOrder], patience_s: float) -> None:
-        """Complete the orders in sequence across power cuts. Skip an order if the device stays down for
-        `patience_s`.
-        """
+        """Complete the orders in sequence across power cuts, waiting up to `patience_s` for each restart."""
         async with self.queue:
             for order in orders:
                 while await self.wait_until_up(patience_s):
@@ -155,8 +153,8 @@ class ShellHost:
             machine.on_power_cut = self._scope.cancel
             async with open_device(machine.directory, zone=self.zone, surroundings=machine.surroundings) as device:
                 machine.note(f"is open with {device.entries_held} entries")
-                carrier = MemoryTransport(self._network, machine, device.root)
-                network = Network(device, NetworkSettings(Endpoint(self.name, 0)), machine.note, carrier)
+                transport = MemoryTransport(self._network, machine, device.root)
+                network = Network(device, NetworkSettings(Endpoint(self.name, 0)), machine.note, transport)
                 notices = device.subscribe()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._consume_notices, notices)

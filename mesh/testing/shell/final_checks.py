@@ -13,6 +13,7 @@ from mesh.entries.wristband_record import parent_field, record_hash
 from mesh.testing.shell import invariants
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.device import ShellHost
+from mesh.testing.shell.invariants import require
 from mesh.testing.shell.people import VisitResult, present, sale, visit
 from mesh.testing.shell.transport import MemoryNetwork
 from mesh.testing.virtual.trace import Trace
@@ -66,7 +67,7 @@ class FinalChecks:
             since = len(bar.all_screens())
             result = await visit(bar, band, sale(100), self._rng)
             reasons = [screen.refusal.reason for screen in bar.all_screens()[since:] if isinstance(screen, Red)]
-            invariants.require(
+            require(
                 result is VisitResult.DECLINED and DeclineReason.HELD in reasons,
                 invariants.CONFLICTS_REPORTED,
                 f"{bar.name} sells to a wristband that was spent twice ({result.name}, {reasons})",
@@ -77,24 +78,17 @@ class FinalChecks:
         bar = self._bars[0]
         band_id = card_id(self._card_id_key, band.image.uid, band.image.serial)
         screen = await present(bar, band)
-        invariants.require(isinstance(screen, Balance), invariants.HONEST_IS_SERVED, f"{band.name} ends as {screen}")
+        require(isinstance(screen, Balance), invariants.HONEST_IS_SERVED, f"{band.name} ends as {screen}")
         assert isinstance(screen, Balance)
         left_minor = bar.opened.cards.account(band_id).balance_minor
         aborted_minor = await self._aborted_minor(band)
-        invariants.require(
+        require(
             screen.balance_minor == left_minor - aborted_minor,
             invariants.APPROVALS_MATCH_LOGS,
             f"{band.name} shows {screen.balance_minor}, the account has {left_minor}, {aborted_minor} were aborted",
         )
-        reasons = [
-            decline.refusal.reason
-            for seller in self._bars
-            for decline in seller.all_screens()
-            if _is_decline(decline, band_id)
-        ]
-        invariants.require(
-            not set(reasons) - HONEST_DECLINES, invariants.HONEST_IS_SERVED, f"{band.name} was declined: {reasons}"
-        )
+        reasons = [shown.refusal.reason for shown in self._all_screens() if _is_decline(shown, band_id)]
+        require(not set(reasons) - HONEST_DECLINES, invariants.HONEST_IS_SERVED, f"{band.name} was declined: {reasons}")
 
     async def _aborted_minor(self, band: EmulatedWristband) -> int:
         """Return the amount deducted on the wristband by taps that were aborted or are still unresolved."""
@@ -111,18 +105,16 @@ class FinalChecks:
         ended = invariants.aborted_writes(await invariants.read_all_logs(device))
         for bar in self._bars:
             assert bar.terminal is not None
-            ended |= {
-                record_hash(pending.intent.written)
-                for pending in bar.terminal.machine.open_intents
-                if not pending.committed
-            }
+            intents = bar.terminal.machine.open_intents
+            ended |= {record_hash(pending.intent.written) for pending in intents if not pending.committed}
         before = {parent_field(record.version, digest): record.balance for digest, record in records.items()}
         return sum(before[record.parent] - record.balance for digest, record in records.items() if digest in ended)
 
     def _observed_sales(self) -> dict[bytes, invariants.ObservedSale]:
-        return {
-            tap_id: sale for bar in self._bars for tap_id, sale in invariants.observed_sales(bar.all_screens()).items()
-        }
+        return invariants.observed_sales(self._all_screens())
+
+    def _all_screens(self) -> list[Screen]:
+        return [screen for bar in self._bars for screen in bar.all_screens()]
 
     def tears(self) -> int:
         return sum(bar.tears + (bar.checkout.tears if bar.checkout else 0) for bar in self._bars)
@@ -137,7 +129,7 @@ class FinalChecks:
                 if not reason:
                     return
                 await trio.sleep(POLL_S)
-        invariants.require(False, invariants.LIVENESS, f"after {LIVENESS_S_MAX:.0f} s {reason}")
+        require(False, invariants.LIVENESS, f"after {LIVENESS_S_MAX:.0f} s {reason}")
 
     def _describe_divergence(self, double_spent: set[bytes]) -> str:
         digests: set[bytes] = set()
@@ -159,34 +151,23 @@ class FinalChecks:
         all_logs = [await invariants.read_all_logs(device) for device in devices]
         logs = all_logs[0]
         for device, other in zip(devices, all_logs, strict=True):
-            invariants.require(other == logs, invariants.SAME_BYTES, f"{device.certificate.name} has different logs")
+            require(other == logs, invariants.SAME_BYTES, f"{device.certificate.name} has different logs")
             invariants.check_same_views(devices[0], device)
         invariants.check_published_entries(logs, [host.monitor for host in self._hosts])
         seen = self._observed_sales()
-        paid = {
-            tap_id: payment
-            for bar in self._bars
-            for tap_id, payment in invariants.paid_after_restart(bar.all_screens()).items()
-        }
-        for bar in self._bars:
-            paid |= invariants.observed_partial_payments(bar.all_screens())
+        screens = self._all_screens()
+        paid = invariants.paid_after_restart(screens) | invariants.observed_partial_payments(screens)
         invariants.check_money(devices[0], seen, paid)
         for bar in self._bars:
             bar.staff.read_new_screens(bar.all_screens())
-            problem = await bar.staff.reconcile(bar.opened)
-            invariants.require(not problem, invariants.REGISTERS_AGREE, f"{bar.name} {', '.join(problem)}")
+            problems = await bar.staff.reconcile(bar.opened)
+            require(not problems, invariants.REGISTERS_AGREE, f"{bar.name} {', '.join(problems)}")
         double_spent = invariants.logged_double_spends(logs)
-        invariants.require(
-            {conflict.card for conflict in devices[0].cards.all_conflicts()} == double_spent,
-            invariants.CONFLICTS_REPORTED,
-            "the views disagree with the logs",
-        )
+        in_conflict = {conflict.card for conflict in devices[0].cards.all_conflicts()}
+        require(in_conflict == double_spent, invariants.CONFLICTS_REPORTED, "the views disagree with the logs")
         for host in self._hosts:
-            invariants.require(
-                host.reported_conflicts == double_spent,
-                invariants.CONFLICTS_REPORTED,
-                f"{host.name} reports {len(host.reported_conflicts)}",
-            )
+            reported = host.reported_conflicts
+            require(reported == double_spent, invariants.CONFLICTS_REPORTED, f"{host.name} reports {len(reported)}")
         outcome = ShellRunResult(
             seed=self._seed,
             trace_hash=self._trace.hash,
@@ -202,7 +183,7 @@ class FinalChecks:
             durability_checks=sum(host.monitor.checks for host in self._hosts),
         )
         faults = (outcome.tears, outcome.power_cuts, outcome.resets, outcome.conflicts)
-        invariants.require(all(faults), invariants.FAULTS_HAPPEN, f"tears, power cuts, resets, conflicts: {faults}")
+        require(all(faults), invariants.FAULTS_HAPPEN, f"tears, power cuts, resets, conflicts: {faults}")
         return outcome
 
 

@@ -267,11 +267,8 @@ def check_money(
     valid: dict[bytes, tuple[Operation, int]] = {}
     for band_id in sorted(device.cards.cards()):
         account = device.cards.account(band_id)
-        require(
-            not account.uncounted,
-            APPROVALS_MATCH_LOGS,
-            f"wristband {band_id.hex()} has {len(account.uncounted)} invalid taps",
-        )
+        invalid = len(account.uncounted)
+        require(not invalid, APPROVALS_MATCH_LOGS, f"wristband {band_id.hex()} has {invalid} invalid taps")
         for txn in account.counted:
             valid[txn.tap_id] = (Operation(txn.operation), txn.amount_minor)
         own = [sale for sale in seen.values() if sale.card == band_id]

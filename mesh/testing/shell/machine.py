@@ -75,8 +75,6 @@ class SimMachine:
         self._lies_about_sync = lies_about_sync
         self.disk = vfs.insert(Disk(seed=self._derive_seed(seed, "disk"), lies_about_sync=lies_about_sync))
         self.power_cuts = 0
-        self.failures = 0
-        """Processes that ended because the disk failed."""
         self.sync_s = SYNC_S
         """The current minimum and maximum duration of a sync."""
         self.free_bytes = FREE_BYTES
@@ -139,7 +137,6 @@ class SimMachine:
         medium = self.disk.medium if self._power_rng.random() < CACHE_SURVIVAL_PROBABILITY else self.disk.next_process()
         seed = self._power_rng.getrandbits(32)
         self.disk = self.vfs.insert(Disk(medium, seed=seed, lies_about_sync=self._lies_about_sync))
-        self.failures += 1
         self.note("starts again after its disk failed")
 
     def boot(self) -> Fate:

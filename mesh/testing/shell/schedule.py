@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import simulated_disk
 from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
 from mesh.testing.shell.device import ShellHost
@@ -25,7 +26,7 @@ from mesh.testing.virtual.trace import Trace
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
-from reader.tap.events import PayCard, PayCash
+from reader.payments.handler import Pay
 
 SELLERS: Final = (
     ("till", (Role.TILL, Role.READER)),
@@ -211,11 +212,11 @@ class ShellScenario:
         """Pay two orders with combinations of wristband, cash and bank card, cutting the power during the first."""
         rng = random.Random(f"{self._seed}/parts")
         kinds: list[tuple[ScriptedPayment, ...]] = [
-            (band, PayCash(100), PayCard()),
-            (PayCash(100), band, PayCard()),
-            (band, PayCash(100), band),
-            (PayCash(),),
-            (PayCard(),),
+            (band, Pay(PaymentMethod.CASH, 100), Pay(PaymentMethod.CARD)),
+            (Pay(PaymentMethod.CASH, 100), band, Pay(PaymentMethod.CARD)),
+            (band, Pay(PaymentMethod.CASH, 100), band),
+            (Pay(PaymentMethod.CASH),),
+            (Pay(PaymentMethod.CARD),),
         ]
         for number, payments in enumerate(rng.sample(kinds, 2)):
             await trio.sleep(rng.uniform(1.0, 15.0))

@@ -14,7 +14,7 @@ import trio
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Operation
-from mesh.entries.sale import PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband
@@ -23,6 +23,7 @@ from reader.card import card_id
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import split_intent_rows
+from reader.payments.handler import Pay
 from reader.program.tap_loop import TapLoop
 from reader.register.own_sales import newest_first
 from reader.tap import events
@@ -34,7 +35,7 @@ POLL_S: Final = 0.8
 """Two polls of the tap loop: enough to process a command and detect a removed wristband."""
 VERDICT_TIMEOUT_S: Final = 4.0
 
-ScriptedPayment: TypeAlias = "EmulatedWristband | events.PayCash | events.PayCard | events.PayVoucher"
+ScriptedPayment: TypeAlias = "EmulatedWristband | Pay"
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,45 +160,35 @@ class ScriptedOrder:
         payment = self.payments[min(len(order.payments), len(self.payments) - 1)]
         is_last = len(order.payments) >= len(self.payments) - 1
         match payment:
-            case events.PayCash(handed_minor=handed):
+            case Pay(PaymentMethod.CASH, amount_minor=handed):
                 due = order.remaining_minor if is_last or handed is None else handed
                 staff.cash_requested_minor += due - staff.drawer.on_counter_minor
                 staff.drawer.on_counter_minor = due
-                checkout.command(events.PayCash(due))
-            case events.PayCard():
+                checkout.command(Pay(PaymentMethod.CASH, due))
+            case Pay(PaymentMethod.CARD):
                 staff.card_terminal.has_charged = False
                 checkout.command(payment)
-            case events.PayVoucher():
+            case Pay():
                 checkout.command(payment)
             case EmulatedWristband() as band:
-                checkout.command(events.PayWristband(None if is_last else self.part_minor))
+                checkout.command(Pay(PaymentMethod.WRISTBAND, None if is_last else self.part_minor))
                 await trio.sleep(POLL_S)
                 await self._present(checkout, staff, staff.wristband_id_of(band))
 
     async def _refund(self, checkout: RunningCheckout, staff: SimCashier, order: CheckoutOrder) -> None:
         if order.refunds_due[0].card:
             if isinstance(checkout.terminal.machine.phase, Idle):
-                checkout.command(events.PayWristband())
+                checkout.command(Pay(PaymentMethod.WRISTBAND))
                 await trio.sleep(POLL_S)
             await self._present(checkout, staff, order.refunds_due[0].card)
         else:
             staff.card_terminal.has_charged = False
-            others: dict[PaymentMethod, Command] = {
-                PaymentMethod.CARD: events.PayCard(),
-                PaymentMethod.VOUCHER: events.PayVoucher(),
-            }
-            checkout.command(others.get(order.refunds_due[0].kind, events.PayCash()))
+            checkout.command(Pay(order.refunds_due[0].kind))
 
     async def _present(self, checkout: RunningCheckout, staff: SimCashier, band_id: bytes) -> None:
         """Present the requested wristband, or cancel if it belongs to an earlier guest."""
-        band = next(
-            (
-                payment
-                for payment in self.payments
-                if isinstance(payment, EmulatedWristband) and staff.wristband_id_of(payment) == band_id
-            ),
-            None,
-        )
+        bands = (payment for payment in self.payments if isinstance(payment, EmulatedWristband))
+        band = next((band for band in bands if staff.wristband_id_of(band) == band_id), None)
         if band is None:
             checkout.command(events.Cancel())
             return

@@ -28,7 +28,7 @@ class TerminalBehaviour(Enum):
     DECLINES = "declines"
     CHARGES_SILENTLY = "charges silently"
     DECLINES_SILENTLY = "declines silently"
-    DISCONNECTS = "hangs up"
+    DISCONNECTS = "disconnects"
     """The card is charged, but the connection breaks before the response."""
     CHARGES_LATE = "charges late"
 
@@ -66,13 +66,8 @@ class SimCardTerminal:
         self.request_count += 1
         request = self.last_request = ChargeAttempt(amount_minor, respond)
         misbehaves = self._rng.random() < self.failure_rate
-        behaviour = (
-            self._rng.choice(
-                [behaviour for behaviour in TerminalBehaviour if behaviour is not TerminalBehaviour.CHARGES]
-            )
-            if misbehaves
-            else TerminalBehaviour.CHARGES
-        )
+        failures = [behaviour for behaviour in TerminalBehaviour if behaviour is not TerminalBehaviour.CHARGES]
+        behaviour = self._rng.choice(failures) if misbehaves else TerminalBehaviour.CHARGES
         after_s = self._rng.uniform(*(LATE_RESPONSE_S if behaviour is TerminalBehaviour.CHARGES_LATE else RESPONSE_S))
         self._clock.after(after_s, lambda: self._complete(request, behaviour))
 

@@ -88,19 +88,15 @@ def awaits_serving(machine: TapState) -> bool:
 
 
 def reconcile_register(
-    drawer: SimCashDrawer, cards_minor: int, entries: Sequence[Entry], partial_order: SavedOrder | None
+    drawer: SimCashDrawer, cards_minor: int, entries: Sequence[Entry], saved: SavedOrder | None
 ) -> Iterator[str]:
     """Yield each discrepancy in a register's log, as a phrase to follow the register's name.
 
     `entries` are its own money entries, oldest first. `cards_minor` is the bank card terminal's total, excluding
-    charges that the register could not have learned about.
+    charges that the register could not have learned about. `saved` is its partially paid order, if any.
     """
     sales = [decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE]
-    payments = (
-        ()
-        if partial_order is None or partial_order.order.is_settled or partial_order.is_aborted
-        else partial_order.order.payments
-    )
+    payments = () if saved is None or saved.order.is_settled or saved.is_aborted else saved.order.payments
     if [sale.number for sale in sales] != list(range(1, len(sales) + 1)):
         yield f"has non-consecutive receipt numbers {[sale.number for sale in sales]}"
     for sale in sales:
@@ -150,9 +146,8 @@ def _check_wristband_debits(
 ) -> Iterator[str]:
     """Check that every wristband debit belongs to a sale or the open order, or was voided or aborted."""
     taps = [decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP]
-    accounted_for = {tender.reference for sale in sales for tender in sale.tenders} | {
-        payment.reference for payment in payments
-    }
+    accounted_for = {tender.reference for sale in sales for tender in sale.tenders}
+    accounted_for |= {payment.reference for payment in payments}
     accounted_for |= {decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT}
     accounted_for |= {tap.about for tap in taps if tap.operation is Operation.VOID}
     for tap in taps:

@@ -23,6 +23,7 @@ from reader.card import BLANK_SLOT, card_id
 from reader.orders.intent import Intent, OpenIntent, decode_open_intents, new_basket, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import split_intent_rows
+from reader.payments.handler import Pay
 from reader.register.own_sales import newest_first, restore_sales_state
 from reader.tap import checkout as product
 from reader.tap import events
@@ -37,14 +38,7 @@ READ_BACK_S: Final = (0.008, 0.020)
 TICK_S: Final = 0.25
 
 StaffInput: TypeAlias = (
-    events.Cancel
-    | events.Served
-    | events.NotServed
-    | events.PayCash
-    | events.PayCard
-    | events.PayWristband
-    | events.CardCharged
-    | events.CardNotCharged
+    events.Cancel | events.Served | events.NotServed | Pay | events.CardCharged | events.CardNotCharged
 )
 
 
@@ -79,13 +73,14 @@ class SimCheckout:
         identity = ReaderIdentity(process.enrolled.certificate, process.enrolled, process.views.trust)
         own, logs = process.storage.own, [process.node.frontier.logs[log_id] for log_id in process.own_logs]
         taps, partial_order = split_intent_rows(own.intents())
-        previous_sale = restore_sales_state(newest_first(logs, own.read_entries), partial_order)
-        self._checkout = product.Checkout(venue, identity, self._now_us, decode_open_intents(taps), previous_sale)
+        sales_state = restore_sales_state(newest_first(logs, own.read_entries), partial_order)
+        self._checkout = product.Checkout(venue, identity, self._now_us, decode_open_intents(taps), sales_state)
         for opened in self.machine.open_intents:
             self._record_partial_payment(opened.intent)
         self._checkout.on_step = self._on_step
         self.on_antenna: SimWristband | None = None
         self._activation = 0
+        """Incremented when a wristband arrives or leaves, to invalidate reads in progress."""
         self._writing: _PendingWrite | None = None
         self._busy = False
         self._inbox: deque[events.Event] = deque()

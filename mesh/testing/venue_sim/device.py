@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
@@ -44,17 +43,6 @@ class DeviceEnvironment(ProcessEnvironment, Protocol):
     def on_booted(self, device: SimDevice) -> None: ...
 
 
-@dataclass(slots=True)
-class RestartStats:
-    boots: int = 0
-    power_cuts: int = 0
-    crashes: int = 0
-    unreported_commits: int = 0
-    """Commits that survived a power cut although the process never saw them complete."""
-    broken_durability_claims: int = 0
-    """Replicated logs that lost entries in a power cut after the device had reported them durable."""
-
-
 class SimDevice:
     def __init__(
         self,
@@ -85,11 +73,12 @@ class SimDevice:
         self.card_terminal = SimCardTerminal(world.clock, random.Random(f"{self.name} {rng.random()}"))
         self.program: Callable[..., SimProcess] = SimProcess
         """The process class to start at boot. Adversaries replace it."""
-        self.stats = RestartStats()
+        self.boots = 0
+        self.broken_durability_claims = 0
+        """Replicated logs that lost entries in a power cut after the device had reported them durable."""
         self.is_lost = False
         """True if the device has failed permanently."""
         self.is_honest = True
-        self.off_until = 0.0
         self.clock_offset_ms = 0
         self.links_wanted = links_wanted
         self.peer_manager: SimPeerManager | None = None
@@ -109,10 +98,6 @@ class SimDevice:
         return self._accepted + (0 if self.process is None else self.process.accepted)
 
     @property
-    def boots(self) -> int:
-        return self.stats.boots
-
-    @property
     def sells(self) -> bool:
         return bool(self.certificate.roles & SELLING)
 
@@ -127,7 +112,7 @@ class SimDevice:
         if self.is_lost or self.process is not None:
             return
         process = self.process = self.world.make_process(self)
-        self.stats.boots += 1
+        self.boots += 1
         self.world.trace.note(self.world.clock.now_us, self.name, "boot")
         process.start()
         if self.process is not process:
@@ -143,22 +128,20 @@ class SimDevice:
         """Cut the power for `off_s` seconds, or permanently if None."""
         if self.process is None:
             return
-        self.stats.power_cuts += 1
         if self.checkout is not None:
             self.checkout.on_power_loss()
         claimed = self.process.claimed_durable
         # This must precede `_end_process`, which discards the commit in progress that may yet survive.
-        self.stats.unreported_commits += self.storage.power_cut()
+        self.storage.power_cut()
         self._end_process("power cut")
         heights = {log_id: self.storage.replica.height(log_id) for log_id in claimed}
-        self.stats.broken_durability_claims += sum((heights[log_id] or 0) < seq for log_id, seq in claimed.items())
+        self.broken_durability_claims += sum((heights[log_id] or 0) < seq for log_id, seq in claimed.items())
         self._schedule_boot(off_s)
 
     def crash(self, off_s: float = 2.0) -> None:
         """Kill the process and restart it after `off_s` seconds, as a service manager does."""
         if self.process is None:
             return
-        self.stats.crashes += 1
         if self.checkout is not None:
             self.checkout.on_power_loss()
         self._end_process("crash")
@@ -186,7 +169,6 @@ class SimDevice:
         if off_s is None:
             self.is_lost = True
             return
-        self.off_until = self.world.clock.now + off_s
         self.world.clock.after(off_s, self.boot)
 
     # -- Peers -----------------------------------------------------------------------------------------------------

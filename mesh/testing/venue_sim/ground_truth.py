@@ -33,7 +33,6 @@ class GroundTruth:
     """The first tap id to spend each wristband record, keyed by a hash of wristband id and record."""
     double_spent: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
     """The wristband id for each pair of tap ids that spent the same record at honest devices."""
-    shown_twice: list[bytes] = field(default_factory=list)
     declined: Counter[str] = field(default_factory=Counter)
     notices: Counter[str] = field(default_factory=Counter)
     cloned_wristbands: set[bytes] = field(default_factory=set)

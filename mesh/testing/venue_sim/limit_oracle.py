@@ -48,8 +48,7 @@ def find_limit_violation(intent: Intent, limits: LimitsConfig, service: Settleme
     ceiling = limits.offline_ceiling_cents
     if written.offline_spent > (DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
         return f"approved a tap that brought offline spending to {written.offline_spent}"
-    if written.seq - written.allowance_seq > (
-        DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps
-    ):
-        return f"approved {written.seq - written.allowance_seq} consecutive offline taps"
+    taps = written.seq - written.allowance_seq
+    if taps > (DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps):
+        return f"approved {taps} consecutive offline taps"
     return ""

@@ -106,9 +106,7 @@ class SimOperator:
         """Replace a broken bar, till or gateway with a newly enrolled device."""
         world = self._world
         candidates = [
-            candidate
-            for candidate in self._removable()
-            if candidate.sells or Role.GATEWAY in candidate.certificate.roles
+            device for device in self._removable() if device.sells or Role.GATEWAY in device.certificate.roles
         ]
         if not candidates:
             return False

@@ -30,11 +30,10 @@ class SimPeer(NetworkHost, Protocol):
     process: SimProcess | None
     peer_manager: SimPeerManager | None
     links_wanted: int
+    boots: int
 
     @property
     def certificate(self) -> DeviceCertificate: ...
-    @property
-    def boots(self) -> int: ...
 
 
 class SimPeerManager:

@@ -19,7 +19,7 @@ from mesh.testing.venue_sim.split_payments import SplitPaymentDriver
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.testing.venue_sim.wristband_services import WristbandServices
-from reader.tap.events import Amber, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
+from reader.tap.events import Amber, AnyNotice, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
 from reader.tap.phases import Unfinished, Writing
 
 PATIENCE_S: Final = 8.0
@@ -50,7 +50,6 @@ class Crowd:
         world.truth.bands = [guest.band for guest in self.attendees]
         self.visits: dict[str, CheckoutVisit] = {}
         """The current visit at each device, by device name."""
-        self.orders = 0
         self.turned_away = 0
         self._walks_due = 0
         self._tears_due = 0
@@ -153,11 +152,8 @@ class Crowd:
 
     def is_free(self, device: SimDevice) -> bool:
         """Return True if the device's checkout is running and has no customer."""
-        return (
-            device.checkout is not None
-            and device.name not in self.visits
-            and device.name not in self.split_payments.open
-        )
+        has_customer = device.name in self.visits or device.name in self.split_payments.open
+        return device.checkout is not None and not has_customer
 
     def visit(
         self,
@@ -169,7 +165,6 @@ class Crowd:
     ) -> None:
         """Start an order at a random free device. The attendee is turned away if none is free."""
         free = [candidate for candidate in devices if self.is_free(candidate)]
-        self.orders += 1
         if not free:
             self.turned_away += 1
             return
@@ -330,7 +325,7 @@ class Crowd:
             )
         self._world.clock.after(0.0, lambda: self._end_visit(visit))
 
-    def _on_notice(self, device: SimDevice, notice: TapNotice, tap_id: bytes) -> None:
+    def _on_notice(self, device: SimDevice, notice: AnyNotice, tap_id: bytes) -> None:
         visit = self.visits.get(device.name)
         checkout = device.checkout
         if checkout is None or device.name in self.split_payments.open:

@@ -67,7 +67,7 @@ class SimChunkServer:
             self.process.views.receipts.verify(log.log_id)
         missing = [name for name in sorted(stored) if not self._has_chunk(name)]
         return plan_visit(
-            self.process.node, self._index, self._keyring, held=stored, missing=missing, is_safe=self.is_settled
+            self.process.node, self._index, self._keyring, carried=stored, missing=missing, is_settled=self.is_settled
         )
 
     def is_settled(self, name: ChunkName) -> bool:
@@ -91,7 +91,7 @@ class SimChunkServer:
                 with suppress(PeerError):
                     verify_signature(entries[-1], log.genesis.certificate.log_key)
                     encrypt = self._keyring.encryptor(
-                        name, log.genesis, entries, is_key_piece=self._index.is_key_chunk(name)
+                        name, log.genesis, entries, is_key_chunk=self._index.is_key_chunk(name)
                     )
                     return None if encrypt is None else encrypt()
         return None

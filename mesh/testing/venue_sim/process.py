@@ -104,7 +104,6 @@ class SimProcess:
         self.prover = SimProver(self, world.clock, lambda conflict: world.on_conflict_proven(self.name, conflict))
         self.verifier = SimVerifier(storage, self.node, self.post, lambda: self.alive)
         self.notes: list[str] = []
-        self.peak_pending = 0
         self.peak_outbox_bytes = 0
         self.peak_jobs = 0
         self.accepted = 0
@@ -179,7 +178,6 @@ class SimProcess:
         self._dispatch_depth -= 1
         if self._links_to_flush:
             self._pump()
-        self.peak_pending = max(self.peak_pending, self.node.pending_logs)
         self._schedule_tick()
 
     def _execute(self, effect: events.Effect) -> None:
@@ -298,9 +296,7 @@ class SimProcess:
         also: Callable[[MemoryStore], None] | None = None,
         done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
-        """Sign and commit an entry, running `also` in the same transaction. Once durable, publish it and call
-        `done`.
-        """
+        """Sign an entry and commit it in one transaction with `also`. Then publish it and call `done`."""
         self._append_soon(_Append([EntryDraft(lane, kind, body)], also, done))
 
     def append_all(

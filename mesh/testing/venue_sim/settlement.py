@@ -12,7 +12,7 @@ import shutil
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -20,7 +20,7 @@ from typing import Final
 from gateway import settlement_api
 from gateway.forward import LocalHead
 from gateway.forwarding.epochs import EpochTracker
-from gateway.forwarding.sender import Forwarded, LogRefused, ResendFinished, Sender, SenderNotice
+from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.sender import ServiceUnreachable as UnreachableNotice
 from gateway.settlement.backups import back_up
 from gateway.settlement.epochs import DuplicateService, SuccessionHandler
@@ -269,15 +269,6 @@ def forge_acknowledgement(genuine: bytes, impostor: EnrolledDevice | None) -> by
     return sign_acknowledgement(lambda domain, message: genuine[-SIGNATURE_BYTES:], inflated)
 
 
-@dataclass(slots=True)
-class SimGatewayStats:
-    stored: int = 0
-    known: int = 0
-    refused: int = 0
-    resent: int = 0
-    changed_by_resending: int = 0
-
-
 class SimGateway:
     """Runs the production sender for the lifetime of a gateway process. Implements `LocalLogs`."""
 
@@ -289,7 +280,6 @@ class SimGateway:
         has_uplink: Callable[[], bool],
         poll_s: float,
     ) -> None:
-        self.stats = SimGatewayStats()
         self._process = process
         self._clock = process.world.clock
         self._settlement = settlement
@@ -316,18 +306,8 @@ class SimGateway:
             self._round()
 
     def _on_notice(self, notice: SenderNotice) -> None:
-        match notice:
-            case Forwarded(_, stored, _):
-                self.stats.stored += stored
-            case UnreachableNotice():
-                self._connected_to = None
-            case LogRefused():
-                self.stats.refused += 1
-            case ResendFinished(resent, changed):
-                self.stats.resent += resent
-                self.stats.changed_by_resending += changed
-            case _:
-                pass
+        if isinstance(notice, UnreachableNotice):
+            self._connected_to = None
 
     def remaining(self) -> int:
         """Return the number of local entries that are not known to be upstream."""

@@ -15,7 +15,8 @@ from functools import partial
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, open_amount_line
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, OrderLine, open_amount_line
 from mesh.testing.scenario import PeopleConfig
 from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.cash_drawer import awaits_serving
@@ -25,6 +26,7 @@ from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import wristband_id_of
 from reader.orders.intent import Basket
 from reader.orders.order import CheckoutOrder
+from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
 
@@ -236,7 +238,7 @@ class SplitPaymentDriver:
         job.tap_attempts += 1
         payer = next((guest for guest in job.guests if wristband_id_of(guest.band) == basket.card), None)
         if isinstance(checkout.machine.phase, Idle):
-            checkout.enter(events.PayWristband())
+            checkout.enter(Pay(PaymentMethod.WRISTBAND))
         if payer is None or job.tap_attempts > TAP_ATTEMPTS_MAX + len(job.guests):
             checkout.enter(events.Cancel())
         else:
@@ -250,21 +252,21 @@ class SplitPaymentDriver:
             case PaymentStep.CARD:
                 job.card_requested_at = self._world.clock.now
                 job.earlier_card_requests = job.device.card_terminal.request_count
-                checkout.enter(events.PayCard())
+                checkout.enter(Pay(PaymentMethod.CARD))
             case PaymentStep.CASH if due < 0:
-                checkout.enter(events.PayCash())
+                checkout.enter(Pay(PaymentMethod.CASH))
             case PaymentStep.CASH:
                 drawer.on_counter_minor = due
                 note = next((note for note in BANKNOTES_MINOR if note >= due), None)
-                checkout.enter(events.PayCash(note if self._rng.random() < 0.5 else None))
+                checkout.enter(Pay(PaymentMethod.CASH, note if self._rng.random() < 0.5 else None))
             case PaymentStep.PARTIAL_CASH:
                 drawer.on_counter_minor = part
-                checkout.enter(events.PayCash(part))
+                checkout.enter(Pay(PaymentMethod.CASH, part))
             case _:
                 another = step is PaymentStep.ANOTHER_BAND and len(job.guests) > 1
                 guest = job.guests[another] if job.guests else None
                 if guest is not None:
-                    checkout.enter(events.PayWristband(part if step is PaymentStep.PARTIAL_BAND else None))
+                    checkout.enter(Pay(PaymentMethod.WRISTBAND, part if step is PaymentStep.PARTIAL_BAND else None))
                     self._present(checkout, guest)
 
     def _present(self, checkout: SimCheckout, guest: Attendee) -> None:

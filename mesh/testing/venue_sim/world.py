@@ -63,7 +63,6 @@ class World:
     ) -> None:
         scenario = self.scenario = sample_scenario(scenario, seed)
         self.seed = seed
-        self.rng = random.Random(f"{scenario.name}/{seed}")
         self.clock = VirtualClock()
         self.trace = Trace(tell)
         self.batch_pool = BatchPool()
@@ -301,7 +300,6 @@ class World:
         tap_id = intent.tap_id
         if tap_id in self.truth.paid:
             # An approval is shown again after a restart or a repeated tap. It is not a second debit.
-            self.truth.shown_twice.append(tap_id)
             return
         paid = ObservedPayment(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
         self.truth.paid[tap_id] = paid

@@ -38,8 +38,8 @@ class WristbandFaults:
 
     def roll_back(self) -> bool:
         """Make a guest restore older contents to their wristband and buy with it."""
-        eligible = [attendee for attendee in self._crowd.attendees if not attendee.is_busy and not attendee.is_thief]
-        eligible = [attendee for attendee in eligible if len(attendee.band.history) > 2]
+        eligible = [guest for guest in self._crowd.attendees if not guest.is_busy and not guest.is_thief]
+        eligible = [guest for guest in eligible if len(guest.band.history) > 2]
         if not eligible:
             return False
         cheat = self._rng.choice(eligible)
@@ -59,10 +59,8 @@ class WristbandFaults:
         first = self._rng.choice(eligible)
         # Find the current record as a bar would, since a torn slot can look newer. An eavesdropper could learn this.
         key_sets = [bar.process.views.devices.sealing_keys for bar in bars if bar.process is not None]
-        read = (
-            (attendee, read_card(attendee.band.content, keys)) for attendee in (first, *eligible) for keys in key_sets
-        )
-        found = next(((attendee, content) for attendee, content in read if isinstance(content, ValidWristband)), None)
+        read = ((guest, read_card(guest.band.content, keys)) for guest in (first, *eligible) for keys in key_sets)
+        found = next(((guest, content) for guest, content in read if isinstance(content, ValidWristband)), None)
         if found is None:
             return False
         cheat, content = found
@@ -79,9 +77,9 @@ class WristbandFaults:
         """Tear a write at one bar, then tear another bar's write to the same slot."""
         cloned = self._world.truth.cloned_wristbands
         eligible = [
-            attendee
-            for attendee in self._crowd.idle_with_balance()
-            if wristband_id_of(attendee.band) not in cloned and not attendee.planned_tears
+            guest
+            for guest in self._crowd.idle_with_balance()
+            if wristband_id_of(guest.band) not in cloned and not guest.planned_tears
         ]
         if not eligible:
             return False

@@ -27,7 +27,6 @@ class _BatchCache:
     def __init__(self) -> None:
         self._split: OrderedDict[tuple[int, bytes], list[bytes]] = OrderedDict()
         self._checked: OrderedDict[tuple[bytes, bytes], EntryBatch] = OrderedDict()
-        self.hits = 0
 
     def split(self, count: int, blob: bytes) -> list[bytes]:
         result = self._split.get((count, blob))
@@ -45,8 +44,6 @@ class _BatchCache:
             result = self._checked[log_id, received] = validate_batch(log_id, entries, received)
             if len(self._checked) > CACHE_SIZE:
                 self._checked.popitem(last=False)
-        else:
-            self.hits += 1
         return result
 
 
@@ -57,7 +54,7 @@ def _make_cached_decoder() -> Callable[[bytes], Message]:
 
 
 @contextmanager
-def shared_decoding() -> Iterator[_BatchCache]:
+def shared_decoding() -> Iterator[None]:
     """Replace the decoding functions with cached versions for the duration of the block."""
     cache = _BatchCache()
     patches = [
@@ -70,7 +67,7 @@ def shared_decoding() -> Iterator[_BatchCache]:
     for module, name, function in patches:
         setattr(module, name, function)
     try:
-        yield cache
+        yield
     finally:
         for module, name, function in originals:
             setattr(module, name, function)

@@ -48,8 +48,6 @@ class SimStorage:
     """Called when all writes to replica.db are durable."""
     bootstrap: MemoryStore | None = None
     """The bootstrap bundle that the device received at enrolment."""
-    commits: int = 0
-    peak_waiting: int = 0
     _waiting: deque[tuple[StoreUpdate, Callable[[], None]]] = field(default_factory=deque)
     _committing: bool = False
     _generation: int = 0
@@ -65,7 +63,6 @@ class SimStorage:
     def commit(self, work: StoreUpdate, done: Callable[[], None]) -> None:
         """Queue a transaction on own.db, and call `done` once it is durable."""
         self._waiting.append((work, done))
-        self.peak_waiting = max(self.peak_waiting, len(self._waiting))
         if not self._committing:
             self._start_commit()
 
@@ -88,7 +85,6 @@ class SimStorage:
             return
         work, done = self._waiting.popleft()
         self.own.transact(work)
-        self.commits += 1
         self._committing = False
         done()
         if generation == self._generation and self._waiting and not self._committing:
@@ -123,20 +119,17 @@ class SimStorage:
         self._waiting.clear()
         self._committing = self._sync_is_due = False
 
-    def power_cut(self) -> bool:
-        """Apply a power cut. Return True if an interrupted commit to own.db survived."""
-        survived = False
+    def power_cut(self) -> None:
+        """Keep or drop the commit in progress, and roll back some of the unsynced replica writes."""
         if self._committing and not self.health.full and self.rng.random() < 0.5:
             work, _ = self._waiting[0]
             self.own.transact(work)
-            survived = True
         self.cancel_pending()
         lost = self.rng.randint(0, len(self._unsynced))
         for undo in reversed(self._unsynced[len(self._unsynced) - lost :]):
             for step in reversed(undo):
                 step()
         self._unsynced.clear()
-        return survived
 
     def lose_replica(self) -> None:
         """Reset replica.db to the bootstrap bundle, as a device does after quarantining a corrupt file."""

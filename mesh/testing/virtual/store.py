@@ -173,11 +173,8 @@ class MemoryStore:
             assert (batch.first_seq, batch.prev) == (stored.tail.last_seq + 1, stored.tail.tip_id), "not contiguous"
             tail = stored.tail.extend(batch.first_seq, batch.last_seq, batch.tip_id, batch.entries)
         extends_verified = verified and stored.verified_to == batch.first_seq
-        self._set_branch(
-            batch.log_id,
-            branch,
-            replace(stored, tail=tail, verified_to=batch.last_seq + 1 if extends_verified else stored.verified_to),
-        )
+        verified_to = batch.last_seq + 1 if extends_verified else stored.verified_to
+        self._set_branch(batch.log_id, branch, replace(stored, tail=tail, verified_to=verified_to))
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
         moved, onto = self._logs[log_id][branch], self._logs[log_id][into]
