@@ -10,7 +10,8 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.server import PhoneServer
-from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity

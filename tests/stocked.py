@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.entries.stock import Delivery
 from tests.factory import LogWriter, Venue
 

@@ -61,9 +61,10 @@ from mesh.core.online_check import (
 )
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
 from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
-from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender, decode_sale, open_amount_line
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
