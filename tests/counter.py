@@ -1,4 +1,4 @@
-"""A bar's counter without hardware: the reader's own counter and cards view, over chips and a store in memory.
+"""Test harness that runs the real checkout and wristbands view over in-memory chips and storage.
 
 ::
 
@@ -51,17 +51,17 @@ MAC_KEY = b"m" * 16
 
 
 class PowerCut(Exception):
-    """The process is gone: what was durable is left."""
+    """A simulated crash, which only durable state survives."""
 
 
 @dataclass
 class Chip:
-    """A wristband on the table: two slots, and what anybody may do to them."""
+    """An in-memory wristband with two slots."""
 
     uid: bytes
     slots: list[bytes] = field(default_factory=lambda: [BLANK_SLOT, BLANK_SLOT])
     erased: int = 0
-    """How often a slot was erased before it was written."""
+    """Number of writes that erased their slot first."""
 
     @property
     def card(self) -> bytes:
@@ -69,7 +69,7 @@ class Chip:
 
     @classmethod
     def small(cls, uid: bytes) -> Chip:
-        """One with pages of 4 bytes and a MAC."""
+        """Create a small chip, with 4-byte pages and MAC-protected records."""
         return cls(uid, [bytes(MAC_RECORD_BYTES), bytes(MAC_RECORD_BYTES)])
 
     def clone(self) -> Chip:
@@ -89,14 +89,14 @@ class Chip:
             left -= count
 
     def _write_pages(self, slot: int, data: bytes, torn_after: int | None) -> None:
-        """What of the packed record is on the chip; the one before it is, where it was torn."""
+        """Write a packed record. A torn write leaves the previous contents in place."""
         card, event = data[1:9], data[9:13]
         old = pack(self.slots[slot]) if any(self.slots[slot]) else bytes(PACKED_SLOT_BYTES)
         self.slots[slot] = expand(pack(data)[:torn_after] + old[len(pack(data)[:torn_after]) :], card, event)
 
 
 class World:
-    """One venue: its devices, one shared cards view (a mesh that is never partitioned), and its wristbands."""
+    """A venue whose devices share one wristbands view, as if never partitioned."""
 
     def __init__(self) -> None:
         self.venue = Venue()
@@ -115,7 +115,7 @@ class World:
         self.tap_ids = 0
 
     def vouchers(self, view: WristbandsView) -> VouchersView:
-        """What those who share this view know of vouchers."""
+        """Return the vouchers view of the devices that share this wristbands view."""
         return self._vouchers.setdefault(id(view), VouchersView(view.trust))
 
     def device(self, name: str, *roles: Role) -> EnrolledDevice:
@@ -127,7 +127,7 @@ class World:
         return self.keys.get(key, [])
 
     def chip(self, balance: int = 2000, *, is_small: bool = False) -> Chip:
-        """A wristband with a balance put on it by the bank, in the open; blank if that is nothing."""
+        """Create a wristband with a logged top-up of `balance`, or a blank one for 0."""
         self._chips += 1
         uid = self._chips.to_bytes(7, "big")
         chip = Chip.small(uid) if is_small else Chip(uid)
@@ -164,7 +164,7 @@ class World:
 
 
 class Counter:
-    """One reader of the world. `screens` is all it ever showed; `edges` all transitions it ever made."""
+    """A reader. `screens` and `edges` record everything that it displayed and every transition."""
 
     def __init__(
         self, world: World, device: EnrolledDevice, log: LogWriter, view: WristbandsView | None = None
@@ -176,19 +176,19 @@ class Counter:
         self.now_us = 1000
         """The clock that the tap machine is shown; tests move it."""
         self.cannot_save = ""
-        """Why no intent can be kept now."""
+        """The storage obstacle to simulate, if any."""
         self.screens: list[events.Screen] = []
         self.edges: set[tuple[type, type, type]] = set()
         self.taps: list[bytes] = []
         self.aborts: list[bytes] = []
         self.sales: list[SaleBody] = []
         self.at_terminal: list[tuple[int, int]] = []
-        """What the card terminal was asked, with the request's number."""
+        """Card terminal requests, as amount and sequence number."""
         self.asked: list[CheckRequest] = []
         self.backing = SettlementStatus()
-        """What this reader knows of the settlement service's view of whatever it reads next."""
+        """The settlement status to report for any wristband."""
         self.signed: dict[int, TillTotals] = {}
-        """What it put on wristbands and paid out before, by venue period."""
+        """Top-up and payout totals by venue period."""
         self.restart()
 
     @property
@@ -199,7 +199,7 @@ class Counter:
 
     def restart(self, last_sale: CheckoutOrder | None = None) -> list[events.Screen]:
         self._counter = product.Checkout(
-            _Known(self),
+            _FakeVenue(self),
             ReaderIdentity(self.signer.certificate, self.signer, TrustView()),
             lambda: self.now_us,
             list(self.stored.values()),
@@ -239,7 +239,7 @@ class Counter:
         return self._all()
 
     def mistype(self, why: str = "unknown command") -> list[events.Screen]:
-        """Staff types what cannot be meant."""
+        """Enter an invalid command."""
         return self.happens(events.InvalidCommand(why))
 
     def hold(
@@ -279,7 +279,7 @@ class Counter:
     def happens(
         self, event: events.Event, trouble: _Trouble | None = None, *, killed_before: type[events.Effect] | None = None
     ) -> list[events.Screen]:
-        """One event and all that follows; returns what was shown. A kill ends it early."""
+        """Handle an event and all its effects, and return the screens shown. A kill ends it early."""
         self._counter.handle(event)
         return self._all(trouble or (None if killed_before is None else _Trouble(killed_before=killed_before)))
 
@@ -337,8 +337,8 @@ class Counter:
         self.world.fold(self.log, first, self.view)
 
 
-class _Known:
-    """Implements `reader.tap.ports.TapVenue` over what a test says and one cards view."""
+class _FakeVenue:
+    """A `TapVenue` backed by the test's settings and one wristbands view."""
 
     def __init__(self, bar: Counter) -> None:
         self._bar = bar

@@ -1,7 +1,6 @@
-"""The reader's page with a reader that only says what a test makes it say: for layouts, and for pictures.
+"""The real page with a scripted reader, for layout tests and screenshots.
 
-The page and its files are the real ones, over a real port of this machine; only the WebSocket and the answers about the
-bar are replaced in the browser.
+The page's files are served on loopback. Only the WebSocket and the JSON routes are stubbed, in the browser.
 """
 
 from __future__ import annotations
@@ -70,11 +69,11 @@ class _Files(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002
-        """Nobody reads it."""
+        """Suppress request logging."""
 
 
 class StillPage:
-    """The page, what it said to its reader, and what the reader says next."""
+    """An open page, with methods to send it panels and to collect its commands."""
 
     def __init__(self, page: Page, texts: Translator = ENGLISH) -> None:
         self.page, self._texts = page, texts

@@ -14,12 +14,15 @@ from reader.display.translation import TEMPLATE_FILE
 TREE: Final = Path(__file__).resolve().parents[1]
 
 
+def python_sources() -> list[Path]:
+    modules = [path for package in ("reader", "mesh") for path in sorted((TREE / package).rglob("*.py"))]
+    return [path for path in modules if "mesh.messages" in path.read_text("utf-8")]
+
+
 def extract() -> Catalog:
     """Collect the `_()` messages of the page and of every module that imports `mesh.messages`."""
     catalog = Catalog()
-    modules = [path for package in ("reader", "mesh") for path in sorted((TREE / package).rglob("*.py"))]
-    sources = [("javascript", TREE / "reader/screen/texts.js")]
-    sources += [("python", path) for path in modules if "mesh.messages" in path.read_text("utf-8")]
+    sources = [("javascript", TREE / "reader/screen/texts.js"), *(("python", path) for path in python_sources())]
     for language, path in sources:
         for _line, message_id, comments, _context in extract_from_file(language, path, {"_": None}, ["Translators:"]):
             catalog.add(message_id, auto_comments=comments)

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 TEMPLATE_FILE: Final = "messages.pot"
 TEXTS_BYTES_MAX: Final = 1024 * 1024
+_BUTTON_PLACEHOLDERS: Final = frozenset({"{choose}", "{confirm}", "{correct}", "{corrects}", "{sign_in}"})
+"""Placeholders for "touch BUTTON". They carry no data, so a translation may name the button itself instead."""
 
 
 class BadTranslation(LocalError):
@@ -107,7 +109,8 @@ def _parse_po(text: str) -> dict[str, str]:
         english, translated = message.id, message.string
         if english and translated and isinstance(english, str) and isinstance(translated, str) and not message.fuzzy:
             try:
-                legacy_toml.check_placeholders(_placeholders(english), _placeholders(translated))
+                expected, found = _placeholders(english), _placeholders(translated)
+                legacy_toml.check_placeholders(expected - (_BUTTON_PLACEHOLDERS - found), found)
             except ValueError as error:
                 raise ValueError(f"line {message.lineno}: {error}") from error
             catalogue[english] = translated

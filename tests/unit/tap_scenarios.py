@@ -1,13 +1,22 @@
-"""Scenarios at a counter: each is a test of its own, and walks edges of the machine's table."""
+"""Registry of tap scenarios. Each is a test, and is replayed for transition and translation coverage."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final
 
+from reader.payments import voucher
+from reader.payments.handler import PaymentNotice
+from reader.payments.table import HANDLERS
+from reader.tap.events import AnyNotice, TapNotice
 from reader.wristbands.authorisation import DeclineReason
 from tests.counter import Chip, Counter, World, greens, reds
 
+ALL_NOTICES: Final[tuple[AnyNotice, ...]] = (
+    *TapNotice,
+    *dict.fromkeys(handler.refund_notice for handler in HANDLERS.values()),
+    *(value for value in vars(voucher).values() if isinstance(value, PaymentNotice)),
+)
 SCENARIOS: Final[list[Callable[[World, Counter], None]]] = []
 
 
@@ -21,7 +30,7 @@ def balance(bar: Counter, chip: Chip) -> int:
 
 
 def declined(bar: Counter, chip: Chip, amount: int) -> DeclineReason:
-    """The reason for which a sale is declined; the card must be untouched, and nothing stored or signed."""
+    """Return why a sale is declined, asserting that nothing was written, stored or signed."""
     before, entries = list(chip.slots), len(bar.log.entries)
     bar.sale(amount)
     screens = bar.hold(chip)

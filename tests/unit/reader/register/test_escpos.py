@@ -1,4 +1,4 @@
-"""What a receipt printer is told, byte by byte, and what no product's name can tell it."""
+"""ESC/POS output, including resistance to command injection through product names."""
 
 from __future__ import annotations
 

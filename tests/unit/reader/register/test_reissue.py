@@ -1,4 +1,4 @@
-"""What a till finds out before it moves an account: a lost wristband by its number, and one that shows too little."""
+"""The account lookups behind `reissue` and `correct`."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(s
 
 
 @pytest.mark.proves("B6")
-async def test_what_a_dead_reader_took_is_debited_provisionally(scene: Scene) -> None:
+async def test_payment_at_a_failed_reader_is_debited_provisionally(scene: Scene) -> None:
     scene.band.sell(scene.dead, 500)
     scene.band.sell(scene.bar, 100)
     async with scene.at_the_till() as device:
@@ -86,7 +86,7 @@ async def test_what_a_dead_reader_took_is_debited_provisionally(scene: Scene) ->
     assert order is not None and order.amount_minor == 1400
 
 
-async def test_what_the_dead_reader_gave_up_after_all_is_given_back(scene: Scene) -> None:
+async def test_tap_aborted_by_the_failed_reader_is_credited(scene: Scene) -> None:
     tap = scene.band.sell(scene.dead, 500)
     scene.band.sell(scene.bar, 100)
     later = scene.gives_up_in_a_later_log(scene.dead.device, tap.tap_id, tap.written)
@@ -104,7 +104,7 @@ async def test_nobody_gives_up_what_another_reader_took(scene: Scene) -> None:
     assert order is not None and order.amount_minor == 1400
 
 
-async def test_what_a_record_without_a_seal_says_is_neither_charged_nor_moved(scene: Scene) -> None:
+async def test_unsigned_record_is_neither_charged_nor_moved(scene: Scene) -> None:
     """The account has 19.00 and the wristband showed 14.00: whichever is right, 14.00 can be moved."""
     scene.band.sell(scene.dead, 500)
     scene.band.sealed = scene.band.sealed[:RECORD_BYTES] + bytes(64)

@@ -1,4 +1,4 @@
-"""Which bar is closed: the age of a register's oldest unsent sale, while its clocks show all sorts of things."""
+"""The age of the oldest unsent sale under restarts and wrong clocks."""
 
 from __future__ import annotations
 
@@ -139,6 +139,6 @@ def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> 
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\x85\x02\x00\x80\x80\x80", b"\xff" * 9])
-def test_bytes_that_are_no_ages_are_refused(data: bytes) -> None:
+def test_corrupt_state_is_rejected(data: bytes) -> None:
     with pytest.raises(PeerError):
         decode_unsent_sales(data)

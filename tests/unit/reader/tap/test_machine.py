@@ -1,4 +1,4 @@
-"""The tap, scenario by scenario: orders, declines, torn writes."""
+"""Tap machine scenarios: orders, declines and torn writes."""
 
 from __future__ import annotations
 
@@ -10,9 +10,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Limit
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.views.wristbands.view import WristbandsView
-from reader.tap.events import (
-    TapNotice,
-)
+from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.terms import VenueTerms
@@ -69,7 +67,7 @@ def test_a_wristband_at_its_offline_limit_is_checked_and_the_order_waits_for_it(
 
 
 @scenario
-def test_answers_without_a_question_are_named_so(world: World, bar: Counter) -> None:
+def test_confirmation_without_a_question_shows_a_notice(world: World, bar: Counter) -> None:
     bar.mistype()
     bar.served()
     bar.not_served()
@@ -355,7 +353,7 @@ def test_a_question_is_asked_for_an_earlier_order_too_and_the_new_one_waits(worl
 
 
 @scenario
-def test_a_card_held_since_is_not_written_again(world: World, bar: Counter) -> None:
+def test_torn_tap_is_not_retried_on_a_wristband_blocked_since(world: World, bar: Counter) -> None:
     other, chip = world.counter("bar B"), world.chip(2000)
     clone = chip.clone()
     tap_id = bar.sale(650)
@@ -367,7 +365,7 @@ def test_a_card_held_since_is_not_written_again(world: World, bar: Counter) -> N
 
 
 @scenario
-def test_a_card_that_does_not_say_is_never_committed_by_guess(world: World, bar: Counter) -> None:
+def test_unresolvable_torn_tap_is_never_committed(world: World, bar: Counter) -> None:
     other, chip = world.counter("bar B"), world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, away_after_write=True)

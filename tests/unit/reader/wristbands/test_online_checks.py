@@ -1,4 +1,4 @@
-"""Questions about wristbands: what the ledger answers, whom a reader believes, and what a receipt covers."""
+"""Online checks: the ledger's responses, their verification, and acknowledgement coverage."""
 
 from __future__ import annotations
 
@@ -193,9 +193,7 @@ def test_answers_come_in_pages(office: Office) -> None:
     assert len(found) == len(set(found)) == 5
 
 
-def test_whoever_may_not_sell_may_not_ask_and_no_log_asks_without_end(
-    office: Office, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_check_requests_need_a_selling_role_and_are_bounded(office: Office, monkeypatch: pytest.MonkeyPatch) -> None:
     courier = LogWriter(office.venue.device("courier", Role.COURIER), Lane.CONTROL)
     office.settle(office.till)
     assert office.says(office.ask(office.band, courier)) is None
@@ -330,7 +328,7 @@ def test_others_entries_are_covered_once_their_receipt_was_verified_and_not_befo
     assert receipts.covers(5) and not receipts.covers(6)
 
 
-def test_a_liars_receipt_hides_no_true_one(receipts: Receipts) -> None:
+def test_forged_acknowledgement_hides_no_valid_one(receipts: Receipts) -> None:
     crook = receipts.venue.device("crook", Role.READER)
     receipts.view.fold(receipts.signed(0), b"gateway")
     receipts.view.fold(receipts.signed(4), b"gateway")

@@ -1,4 +1,4 @@
-"""The tap when the reader is killed in the middle and starts again, scenario by scenario."""
+"""Recovery of the tap machine after a crash at each step of a tap."""
 
 from __future__ import annotations
 
@@ -59,9 +59,7 @@ def test_paid_before_a_restart_is_done_when_staff_has_seen_it(world: World, bar:
     assert greens(bar.hold(chip))[0].intent.tap_id == second and balance(bar, chip) == 700
 
 
-def test_green_seen_but_not_forgotten_before_the_power_went_is_said_again_and_costs_nothing(
-    world: World, bar: Counter
-) -> None:
+def test_crash_before_dropping_the_intent_repeats_green_without_a_debit(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     bar.sale(650)
     assert greens(bar.hold(chip, killed_before=events.DropIntent))
@@ -116,7 +114,7 @@ def test_an_intent_survives_its_store(world: World, bar: Counter) -> None:
     assert decode_intent(intent.encode()) == intent
 
 
-def test_what_was_not_asked_for_is_out_of_place_and_changes_nothing(bar: Counter) -> None:
+def test_unexpected_event_raises_and_changes_nothing(bar: Counter) -> None:
     before = bar.machine
     for event in (events.CommitDurable(), events.GreenShown(), events.SlotWritten()):
         with pytest.raises(UnexpectedTapEvent):

@@ -1,4 +1,4 @@
-"""An order that cash, a card or several wristbands pay: each cent is paid once, and nobody pays for another."""
+"""Orders paid by cash, bank card or several wristbands, and their refunds."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter
 
 
 @scenario
-def test_what_is_half_paid_survives_a_restart_and_lets_no_other_order_in(world: World, bar: Counter) -> None:
+def test_partially_paid_order_survives_a_restart_and_blocks_new_orders(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1300)
     bar.happens(Pay(WRISTBAND, 300))
@@ -259,7 +259,7 @@ def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world: World
 
 
 @scenario
-def test_what_a_silent_terminal_did_is_read_there_by_staff(world: World, bar: Counter) -> None:
+def test_staff_confirm_the_result_of_a_silent_terminal(world: World, bar: Counter) -> None:
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     bar.happens(Pay(CARD))
@@ -300,7 +300,7 @@ def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) 
 
 
 @scenario
-def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
+def test_refund_returns_to_the_original_payments(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 300))
@@ -331,7 +331,7 @@ def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
 
 
 @scenario
-def test_what_was_begun_to_be_given_back_is_given_back_whole(world: World, bar: Counter) -> None:
+def test_started_refund_must_be_completed(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))

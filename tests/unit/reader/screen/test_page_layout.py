@@ -1,5 +1,4 @@
-"""The reader's page on the displays that bars have: measured, not looked at. No text is cut, each button has room for a
-finger, and a touch is answered without the reader."""
+"""The page in a real browser at common display sizes: no clipped text, finger-sized buttons, and input handling."""
 
 from __future__ import annotations
 
@@ -11,9 +10,11 @@ from typing import Final
 
 import pytest
 
+from mesh.messages import _, capitalise, sentences, with_full_stop
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.translation import load_translator
+from reader.display.translation import load_translator, parse_translation
+from reader.messages import type_or_touch
 from reader.screen.page_protocol import RegisterInfo
 from tests.chromium import Chromium
 from tests.fingers import Fingers
@@ -25,21 +26,32 @@ GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
 SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.VOID)
 WAYS: Final = ("cash", "card", "part", Choice.CANCEL)
-ASKED: Final = "The sale of EUR 6.50 was charged, the wristband used since. Were the goods handed out?"
-LOCKED: Final = (
-    "Do not serve. Nothing was charged. This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
-    "bar at 21:40, EUR 2.00 at Beach bar at 21:52."
+ASKED: Final = capitalise(
+    _("the {order} was charged, the wristband used since. Were the goods handed out?").format(
+        order=_("sale of {amount}").format(amount="EUR 6.50")
+    )
 )
+LEFT: Final = _("{amount} on your wristband.").format(amount="EUR 14.50")
+SERVE: Final = _("Serve {items}.").format(items="2 Beer 0.4, 1 Fries")
+LOCKED: Final = sentences(
+    _("Do not serve."),
+    _("Nothing was charged."),
+    "This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
+    "bar at 21:40, EUR 2.00 at Beach bar at 21:52.",
+)
+PAID: Final = _("{payments} paid.").format(payments="EUR 6.50")
+NUMBER: Final = _("Wristband {number}").format(number="3f9a-77c2")
+RECEIPT: Final = _("RECEIPT {number}").format(number=412)
 LINES: Final = (("22:31", "Forest bar", "−6.50", "14.50"), ("", "Lakeside terrace", "−5.50", "21.00")) * 2
 PANELS: Final = (
-    Panel(Light.PLAIN, "READY", "", "Hold your wristband to the reader to see what is on it.", "", SELLS),
-    Panel(Light.PLAIN, "TO PAY", "EUR 122.50", "Hold your wristband to the reader.", "2 Beer 0.4, 1 Fries", WAYS),
-    Panel(Light.GREEN, "PAID", "EUR 122.50", "EUR 14.50 on your wristband.", "Serve 2 Beer 0.4, 1 Fries.", SELLS),
-    Panel(Light.RED, "DECLINED", "EUR 18.50", "Nothing was charged.", LOCKED, (*WAYS, "wristband", *SELLS)),
-    Panel(Light.PLAIN, "STILL TO PAY", "EUR 12.00", "Another wristband.", "EUR 6.50 paid.", WAYS, progress=(650, 1850)),
-    Panel(Light.AMBER, "SERVED?", "EUR 6.50", "One moment, please.", ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
-    Panel(Light.PLAIN, "BALANCE", "EUR 14.50", "On your wristband.", "Wristband 3f9a-77c2", SELLS, table=LINES),
-    Panel(Light.PLAIN, "RECEIPT 412", "", "Scan it to take it with you.", "", SELLS, qr=qr_svg("x" * 400)),
+    Panel(Light.PLAIN, _("READY"), "", _("Hold your wristband to the reader to see what is on it."), "", SELLS),
+    Panel(Light.PLAIN, _("TO PAY"), "EUR 122.50", _("Hold your wristband to the reader."), "2 Beer 0.4, 1 Fries", WAYS),
+    Panel(Light.GREEN, _("PAID"), "EUR 122.50", LEFT, SERVE, SELLS),
+    Panel(Light.RED, _("DECLINED"), "EUR 18.50", _("Nothing was charged."), LOCKED, (*WAYS, "wristband", *SELLS)),
+    Panel(Light.PLAIN, _("STILL TO PAY"), "EUR 12.00", "Another wristband.", PAID, WAYS, progress=(650, 1850)),
+    Panel(Light.AMBER, _("SERVED?"), "EUR 6.50", _("One moment, please."), ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
+    Panel(Light.PLAIN, _("BALANCE"), "EUR 14.50", "On your wristband.", NUMBER, SELLS, table=LINES),
+    Panel(Light.PLAIN, RECEIPT, "", _("Scan it to take it with you."), "", SELLS, qr=qr_svg("x" * 400)),
 )
 
 
@@ -202,9 +214,24 @@ def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chro
             press = "(key) => document.body.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true }))"
             still.page.run(f"{json.dumps([*number, 'Enter'])}.forEach({press})")
             assert still.said == [f"voucher {number.replace('-', '')}", f"voucher {number}"]
-            still.says(Panel(Light.AMBER, "VOUCHER", "EUR 6.50", "It is worth more.", "Type 'voucher'.", asks))
+            instruction = with_full_stop(capitalise(type_or_touch("type 'voucher'", "Voucher")))
+            still.says(Panel(Light.AMBER, "VOUCHER", "EUR 6.50", "It is worth more.", instruction, asks))
             assert staff.text(".staff .say") == "Touch Voucher."
             staff.choose("Voucher")
             assert still.said == ["voucher"]
             still.says(PANELS[0])
             assert staff.text(".sell .go span:last-child") == ""
+
+
+@pytest.mark.full
+def test_page_messages_keep_their_values_and_special_characters(browser: Chromium) -> None:
+    toml = """
+        "{0} only here" = '`nur` ${hier} 5%: {0}'
+        "Cash" = 'B"ar'
+    """
+    with still_page(browser, texts=parse_translation(toml, "de.toml")) as still:
+        staff = Fingers(still.page)
+        assert staff.text(".here") == "`nur` ${hier} 5%: 412.50"
+        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
+        staff.choose('B"ar')
+        assert still.said == ["cash"]

@@ -1,4 +1,4 @@
-"""An order in parts, and what comes in between: a restart, a torn wristband, a terminal that answers too late."""
+"""Split payments across restarts, torn taps and late card terminal results."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.phases import AwaitingTerminal, ConfirmingCharge
 from tests.counter import EUR, Counter, World, greens, notices
-from tests.unit.reader.tap.test_tap_tenders import CARD, CASH, WRISTBAND, order, settled, tenders
+from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
 from tests.unit.tap_scenarios import balance, scenario
 
 
@@ -26,7 +26,7 @@ def test_card_that_may_be_charged_is_asked_about_also_where_a_tap_was_left_open(
 
 
 @scenario
-def test_what_went_back_on_a_card_or_in_cash_is_not_forgotten_by_a_cancel(world: World, bar: Counter) -> None:
+def test_cancel_keeps_completed_card_and_cash_refunds(world: World, bar: Counter) -> None:
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     bar.happens(Pay(CARD))
@@ -70,7 +70,7 @@ def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar
 
 
 @scenario
-def test_first_part_of_a_forgotten_order_takes_the_place_of_no_other(world: World, bar: Counter) -> None:
+def test_torn_payment_of_an_abandoned_order_does_not_displace_the_current_one(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 400))
@@ -84,9 +84,7 @@ def test_first_part_of_a_forgotten_order_takes_the_place_of_no_other(world: Worl
 
 
 @scenario
-def test_money_that_is_on_the_wristband_again_is_booked_though_the_rest_was_not_given_back(
-    world: World, bar: Counter
-) -> None:
+def test_written_partial_refund_is_committed_before_the_rest_is_refunded(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
@@ -107,7 +105,7 @@ def test_money_that_is_on_the_wristband_again_is_booked_though_the_rest_was_not_
 
 
 @scenario
-def test_tap_that_was_given_up_lends_its_id_to_no_other(world: World, bar: Counter) -> None:
+def test_aborted_tap_id_is_not_reused(world: World, bar: Counter) -> None:
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
@@ -155,7 +153,7 @@ def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_ba
 
 
 @scenario
-def test_what_the_ledger_gave_back_first_is_followed_by_the_rest(world: World, bar: Counter) -> None:
+def test_refund_continues_after_a_ledger_refund(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
@@ -176,9 +174,7 @@ def test_what_the_ledger_gave_back_first_is_followed_by_the_rest(world: World, b
 
 
 @scenario
-def test_what_was_paid_is_not_handed_back_where_only_one_tap_of_the_order_is_given_up(
-    world: World, bar: Counter
-) -> None:
+def test_aborting_one_tap_keeps_the_other_payments(world: World, bar: Counter) -> None:
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
     bar.happens(Pay(WRISTBAND))

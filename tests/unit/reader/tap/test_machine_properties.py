@@ -1,4 +1,4 @@
-"""The tap under everything that can go wrong, in any order: what must hold at every counter, always."""
+"""Invariants of the tap machine under arbitrary sequences of events and faults."""
 
 from __future__ import annotations
 

@@ -1,22 +1,28 @@
-"""All scenarios of the tap together walk every edge of the machine's table."""
+"""The tap scenarios together cover exactly the edges of the transition table."""
 
 from __future__ import annotations
 
 from reader.tap.phases import TRANSITIONS
 from tests.counter import World
-from tests.unit.reader.orders import test_orders
-from tests.unit.reader.tap import test_tap, test_tap_parts_kept, test_tap_restarts, test_tap_tenders, test_vouchers
-from tests.unit.reader.wristbands import test_card_life
+from tests.unit.reader.payments import test_voucher
+from tests.unit.reader.tap import (
+    test_machine,
+    test_machine_restarts,
+    test_payment_flow,
+    test_payment_flow_recovery,
+    test_staff_actions,
+)
+from tests.unit.reader.wristbands import test_lifecycle
 from tests.unit.tap_scenarios import SCENARIOS
 
 MODULES = (
-    test_card_life,
-    test_orders,
-    test_tap,
-    test_tap_restarts,
-    test_tap_tenders,
-    test_tap_parts_kept,
-    test_vouchers,
+    test_lifecycle,
+    test_staff_actions,
+    test_machine,
+    test_machine_restarts,
+    test_payment_flow,
+    test_payment_flow_recovery,
+    test_voucher,
 )
 """Each adds its scenarios when it is imported."""
 

@@ -1,4 +1,4 @@
-"""Whoever stands in the sun, or cannot tell red from green, can read the screen: worked out from what is shipped."""
+"""Contrast and colour-blind legibility, computed from the shipped stylesheets."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ from reader.display.panels import transient_panel
 from reader.orders.intent import Basket, Intent
 from reader.screen.live import LiveScreen
 from reader.screen.terminal_view import draw
-from reader.tap.events import Amber, CommitEntry, Green, Red, Screen, TapNotice
+from reader.tap.events import Amber, CommitEntry, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.counter import EUR, World, greens
+from tests.unit.tap_scenarios import ALL_NOTICES
 
 READABLE: Final = 4.5
 """WCAG 2.2, 1.4.3: text on its ground."""
@@ -120,7 +121,7 @@ def screens() -> Iterator[Screen]:
         basket = Basket(operation, 650, b"t" * 16)
         for refused in (None, basket):
             yield Red(b"card", refused, TapRefusal(DeclineReason.HELD, "Held.", "To the till."))
-        for notice in TapNotice:
+        for notice in ALL_NOTICES:
             yield Amber(notice, b"t" * 16, operation, 650)
 
 

@@ -1,4 +1,4 @@
-"""What the screens of a reader say, tap by tap, and what they show when it is over; without a browser."""
+"""Transient and steady panels during taps, without a browser."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ from reader.screen.command_parser import parse_command
 from reader.screen.live import PAINT_S_MAX, LiveScreen
 from reader.screen.terminal_view import draw
 from reader.tap.commands import NewOrder
-from reader.tap.events import Amber, CommitEntry, Screen, Show, TapNotice
+from reader.tap.events import Amber, AnyNotice, CommitEntry, Screen, Show
 from reader.tap.venue_views import NO_CURRENCY
 from tests.counter import EUR, Counter, World
+from tests.unit.tap_scenarios import ALL_NOTICES
 
 BOTH = (Choice.SALE, Choice.TOP_UP)
 
@@ -214,11 +215,11 @@ def test_device_without_a_venue_document_says_so_and_offers_no_order(bar: Bar) -
     assert live.current().panel.title == "NOT READY" and live.current().panel.choices == ()
 
 
-@pytest.mark.parametrize("notice", TapNotice)
-def test_every_notice_has_words_of_its_own(notice: TapNotice) -> None:
+@pytest.mark.parametrize("notice", ALL_NOTICES, ids=lambda notice: notice.value)
+def test_every_notice_has_words_of_its_own(notice: AnyNotice) -> None:
     assert notice_style(notice).staff
     shown = transient_panel(Amber(notice, b"t", Operation.SALE, 650), EUR)
-    assert shown is None or shown[0].title != "PLEASE READ"
+    assert shown is None or (shown[0].title and "{" not in shown[0].staff)
 
 
 def test_painted_is_told_once_for_the_tap_that_is_on_the_screen(world: World, bar: Bar) -> None:

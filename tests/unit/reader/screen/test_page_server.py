@@ -1,4 +1,4 @@
-"""The page's server, over real connections: who may look, who may sell, and that nobody can hold the reader up."""
+"""The page server over real connections: authentication, commands and resource bounds."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ async def test_request_and_message_have_their_bounds(bar: Bar) -> None:
 
 
 @pytest.mark.parametrize("sent", [b"\x16\x03\x01 not HTTP\r\n\r\n", b"HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", b""])
-async def test_what_is_no_browser_ends_its_own_connection_and_nothing_else(bar: Bar, sent: bytes) -> None:
+async def test_garbage_closes_only_its_own_connection(bar: Bar, sent: bytes) -> None:
     stream = await bar.connect()
     await stream.send_all(sent)
     await stream.send_eof()
@@ -142,7 +142,7 @@ async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar: B
     assert bar.ordered == ["sale 6.50"]
 
 
-async def test_touch_meant_for_what_was_there_before_does_nothing(bar: Bar) -> None:
+async def test_stale_command_is_dropped(bar: Bar) -> None:
     page = await bar.look()
     before = await page.state()
     bar.remark("something happened")
@@ -190,7 +190,7 @@ async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar: Bar) 
         assert await stream.receive_some() == b"", "those that waited longest were sent away"
 
 
-async def test_page_finds_back_after_a_restart_because_the_key_stays(bar: Bar, tmp_path: Path) -> None:
+async def test_page_reconnects_after_a_restart_with_the_same_key(bar: Bar, tmp_path: Path) -> None:
     again = await page_server.open_loopback_endpoint(tmp_path, 0)
     assert again.key == bar.place.key
     for listener in again.listeners:
@@ -215,7 +215,7 @@ async def test_page_finds_back_after_a_restart_because_the_key_stays(bar: Bar, t
         "taken " + "9" * 16,
     ],
 )
-def test_what_no_page_of_ours_would_say_is_refused(text: str) -> None:
+def test_invalid_page_message_is_rejected(text: str) -> None:
     with pytest.raises(PageProtocolError):
         parse_page_message(text)
 

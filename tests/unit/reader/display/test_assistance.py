@@ -1,4 +1,4 @@
-"""What a till shows and offers where a wristband is not accepted: its number, what is left, and what was paid."""
+"""The account details and reissue options that a till shows for an unusable wristband."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An order is paid once, by the guest it was rung up for: what ends one that waits, and what staff is told of it."""
+"""Commands and timeouts that end an armed order, so that no guest pays for another."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world: Wo
 
 
 @pytest.mark.proves("C1")
-def test_void_takes_back_what_waits_before_what_was_paid(world: World, bar: Counter) -> None:
+def test_void_cancels_an_armed_order_before_it_refunds_a_sale(world: World, bar: Counter) -> None:
     """The guest who paid the round before may be the one who orders again: he must not be given that money."""
     chip = world.chip(2000)
     bar.sale(650)
@@ -185,6 +185,6 @@ def test_words_and_amounts_are_read_as_people_type_them(typed: str, command: obj
         ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
     ],
 )
-def test_line_that_cannot_be_meant_is_refused_with_the_reason(typed: str, why: str) -> None:
+def test_invalid_command_is_rejected_with_the_reason(typed: str, why: str) -> None:
     with pytest.raises(LocalError, match=why):
         parse_command(typed, EUR)

@@ -1,4 +1,4 @@
-"""What is measured of a tap: each stage once, what it waited for, and when a screen had painted it."""
+"""Tap timing: stages, waits and paint reports."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_a_tap_that_did_not_end_green_is_not_among_those_that_were_charged(ended
 
 
 @pytest.mark.parametrize(("later_us", "painted_us"), [(15_000, 15_000), (-1, 0), (90_000, 0)])
-def test_a_screen_says_when_it_had_painted_and_cannot_say_what_cannot_be(later_us: int, painted_us: int) -> None:
+def test_paint_report_is_used_unless_its_time_is_impossible(later_us: int, painted_us: int) -> None:
     clock = Clock()
     recorder = LatencyRecorder(clock)
     one_tap(recorder, clock)
@@ -91,7 +91,7 @@ def test_a_screen_says_when_it_had_painted_and_cannot_say_what_cannot_be(later_u
     assert tap.total_us == 50_000 + painted_us
 
 
-def test_what_staff_sets_off_without_a_wristband_is_no_tap() -> None:
+def test_action_without_a_wristband_is_not_timed() -> None:
     clock = Clock()
     recorder = LatencyRecorder(clock)
     recorder.begin(clock.us)
@@ -102,7 +102,7 @@ def test_what_staff_sets_off_without_a_wristband_is_no_tap() -> None:
     assert recorder.take() == []
 
 
-def test_a_tap_is_told_what_it_waited_for_and_nothing_that_others_did() -> None:
+def test_tap_records_only_its_own_waits() -> None:
     clock, lock = Clock(), threading.Lock()
     stalls = TapDelays(clock)
 

@@ -1,4 +1,4 @@
-"""Tablets on the bar's network: let in once by a QR code on the bar's own screen, and thrown out there."""
+"""Pairing and unpairing of tablets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A guest whose wristband was copied says at the till what he did not pay, and the venue bears it up to its cap."""
+"""Reimbursement of a clone's purchases at a till, up to the venue's cap."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from tests.unit.mesh.shell.devices.test_prover import hold
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
@@ -19,6 +18,7 @@ from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.unit.mesh.shell.devices.test_prover import hold
 
 
 class Copied:
@@ -124,7 +124,7 @@ async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path: P
     assert "The copy paid EUR 3.50 more, above what a till may decide: ask a manager" in order.note
 
 
-async def test_what_no_double_spend_shows_or_no_till_says_is_not_borne(tmp_path: Path) -> None:
+async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path: Path) -> None:
     scene = Copied(tmp_path, role=Role.READER)
     async with open_device(scene.directory) as device:
         for line, why in (("not 1", "only a till"), ("not 3", "1 to 2"), ("not x", "1 to 2"), ("not ²", "1 to 2")):

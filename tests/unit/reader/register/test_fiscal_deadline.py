@@ -1,4 +1,4 @@
-"""What a register says and does while its sales wait for the fiscal API; the age itself is in test_unsent.py."""
+"""Warnings and closure of a register whose sales have not reached the fiscal API."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ async def last_line(device: Device) -> str:
         (24, "TAX OFFICE: NO NEW ORDER IS TAKEN HERE", False, True),
     ],
 )
-async def test_what_staff_hears_by_the_age(
+async def test_warnings_escalate_with_age(
     tmp_path: Path, hours: float, status: str, *, at_sale: bool, closed: bool
 ) -> None:
     bar = Bar(tmp_path / "bar")
@@ -122,7 +122,7 @@ async def test_staff_opens_a_bar_that_a_clock_has_closed(tmp_path: Path) -> None
         assert "clock was wrong" not in (fiscal.obstacle() or "clock was wrong")
 
 
-async def test_venue_elsewhere_leaves_no_trace_and_one_that_ends_it_takes_orders(tmp_path: Path) -> None:
+async def test_non_fiscal_venue_keeps_no_state_and_takes_orders(tmp_path: Path) -> None:
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
         bar.receipt += 1

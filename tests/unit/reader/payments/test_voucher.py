@@ -1,4 +1,4 @@
-"""Paper vouchers: no number can be made up or mistyped into another, and each is worth what it says, once."""
+"""Paper vouchers: number verification, single use and refunds."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from reader.screen.command_parser import parse_command
 from reader.tap.events import RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
 from tests.counter import EUR, MAC_KEY, Counter, World, notices
-from tests.unit.reader.tap.test_tap_tenders import CASH, order, settled, tenders
+from tests.unit.reader.tap.test_payment_flow import CASH, order, settled, tenders
 from tests.unit.tap_scenarios import scenario
 
 VOUCHER = PaymentMethod.VOUCHER
@@ -27,7 +27,7 @@ KEY = b"k" * 16
 FIVE, TEN = make_voucher_number(MAC_KEY, 500, 1), make_voucher_number(MAC_KEY, 1000, 1)
 
 
-def test_a_number_says_its_worth_to_whoever_has_the_key_and_to_nobody_else() -> None:
+def test_voucher_value_verifies_only_with_the_right_key() -> None:
     vectors = {
         650: "6500-0482-9301-6529-5926",
         1000: "1001-0482-9301-6577-7605",
@@ -60,7 +60,7 @@ def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
 
 
 @scenario
-def test_it_pays_what_it_is_worth_and_anything_else_pays_the_rest(world: World, bar: Counter) -> None:
+def test_voucher_pays_its_value_and_other_methods_pay_the_rest(world: World, bar: Counter) -> None:
     order(bar, 1300)
     assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [TapNotice.STILL_TO_PAY]
     assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [voucher.ALREADY_APPLIED]
@@ -92,7 +92,7 @@ def test_nobody_loses_the_rest_of_a_voucher_without_being_told(world: World, bar
 
 
 @scenario
-def test_a_number_that_is_none_changes_nothing(world: World, bar: Counter) -> None:
+def test_invalid_voucher_number_changes_nothing(world: World, bar: Counter) -> None:
     assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.NOTHING_TO_PAY]
     order(bar, 1000)
     for number, notice in (
@@ -112,7 +112,7 @@ def test_a_number_that_is_none_changes_nothing(world: World, bar: Counter) -> No
 
 
 @scenario
-def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> None:
+def test_voucher_is_rejected_where_its_redemption_is_known(world: World, bar: Counter) -> None:
     other, apart = world.counter("Bar B"), world.counter("Bar C", view=WristbandsView())
 
     def pays(counter: Counter) -> list[Screen]:
@@ -133,7 +133,7 @@ def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> N
 
 
 @scenario
-def test_it_is_good_again_once_its_sale_went_back(world: World, bar: Counter) -> None:
+def test_voucher_is_valid_again_after_a_refund(world: World, bar: Counter) -> None:
     order(bar, 1300)
     bar.happens(Pay(VOUCHER, reference=TEN))
     bar.happens(Pay(CASH))
@@ -156,7 +156,7 @@ def test_it_is_good_again_once_its_sale_went_back(world: World, bar: Counter) ->
     assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.SOLD_BEFORE_RESTART]
 
 
-def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
+def test_voucher_is_rejected_without_the_key(world: World) -> None:
     world.terms = None if world.terms is None else type(world.terms)(world.event, bytes(16), EUR, 5000, bytes(32))
     bar = world.counter("bar A")
     bar.ring(Operation.SALE, 1000)

@@ -1,4 +1,4 @@
-"""Nobody spends, or is paid out, what the venue cannot vouch for; and no money is taken that could not be spent."""
+"""Authorisation against forged balances, unbacked payouts, till caps and unspendable top-ups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The life of a wristband, scenario by scenario: taken back, paid out, lost and replaced, looked at."""
+"""Wristband lifecycle scenarios: issue, void, payout, reissue and balance enquiry."""
 
 from __future__ import annotations
 
@@ -14,11 +14,7 @@ from mesh.entries.wristband_record import key_id
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, read_card
 from reader.display import balance_text
-from reader.tap.events import (
-    Balance,
-    DropIntent,
-    TapNotice,
-)
+from reader.tap.events import Balance, DropIntent, TapNotice
 from reader.tap.phases import Armed, Idle
 from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, Counter, World, greens, notices, reds

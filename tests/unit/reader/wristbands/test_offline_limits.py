@@ -1,4 +1,4 @@
-"""What a wristband may do offline: four limits, when its allowance begins anew, and what staff reads past them."""
+"""The four offline limits, their reset, and the velocity and online check trackers."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_the_venues_books_bound_what_an_answer_allows(world: World, bar: Counter
 
 
 @pytest.mark.parametrize("verdict", list(CheckVerdict)[1:])
-def test_a_no_ends_the_order_with_its_reason(world: World, bar: Counter, verdict: CheckVerdict) -> None:
+def test_refused_online_check_ends_the_order_with_its_reason(world: World, bar: Counter, verdict: CheckVerdict) -> None:
     limited(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
     bar.backing = SettlementStatus(response=answer(chip, verdict))
@@ -176,7 +176,7 @@ def test_usual_limits_follow_from_the_cap() -> None:
 # -- Pace ----------------------------------------------------------------------------------------------------------
 
 
-def test_pace_counts_what_the_wristband_gained_wherever_it_was_used() -> None:
+def test_velocity_counts_sequence_growth_from_any_reader() -> None:
     pace = VelocityTracker()
     pace.on_read(b"card", 5, 0)
     assert pace.recent_taps(b"card", 9, MINUTE_US, 600) == 4
@@ -185,7 +185,7 @@ def test_pace_counts_what_the_wristband_gained_wherever_it_was_used() -> None:
     assert pace.recent_taps(b"other", 10, MINUTE_US, 600) == 0
 
 
-def test_pace_adds_taps_that_others_made_before_it_was_seen_here(world: World) -> None:
+def test_velocity_adds_replicated_taps_before_the_first_read(world: World) -> None:
     log = LogWriter(world.venue.device("bar B", Role.READER, Role.TILL))
     band, pace = Wristband(world.venue, 7), VelocityTracker()
     band.issue(log, 5000)
@@ -198,7 +198,7 @@ def test_pace_adds_taps_that_others_made_before_it_was_seen_here(world: World) -
     assert pace.recent_taps(band.card, band.record.seq + 1, 4 * MINUTE_US, 600) == 4
 
 
-def test_what_comes_after_an_hour_apart_is_no_burst(world: World) -> None:
+def test_replicated_backlog_is_not_a_burst(world: World) -> None:
     log = LogWriter(world.venue.device("bar B", Role.READER, Role.TILL))
     band, pace = Wristband(world.venue, 7), VelocityTracker()
     band.issue(log, 5000)
@@ -210,7 +210,7 @@ def test_what_comes_after_an_hour_apart_is_no_burst(world: World) -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 900)), max_size=60))
-def test_pace_of_one_reader_is_the_number_of_taps_in_the_window(visits: list[tuple[int, int]]) -> None:
+def test_velocity_at_one_reader_is_the_number_of_taps_in_the_window(visits: list[tuple[int, int]]) -> None:
     pace, now_s = VelocityTracker(), 0
     seqs, made = dict.fromkeys(range(4), 1), list[tuple[int, int]]()
     for number, pause_s in visits:
@@ -223,7 +223,7 @@ def test_pace_of_one_reader_is_the_number_of_taps_in_the_window(visits: list[tup
         made.append((number, now_s))
 
 
-def test_pace_remembers_a_bounded_number_of_moments() -> None:
+def test_velocity_tracker_is_bounded() -> None:
     pace = VelocityTracker()
     for at in range(VELOCITY_SAMPLES_MAX + 10):
         pace.on_read(at.to_bytes(8, "big"), 1, at)
@@ -233,7 +233,7 @@ def test_pace_remembers_a_bounded_number_of_moments() -> None:
 # -- The desk ------------------------------------------------------------------------------------------------------
 
 
-def test_desk_says_once_that_an_answer_is_late_and_still_tells_when_it_comes(world: World, bar: Counter) -> None:
+def test_check_timeout_is_reported_once_and_a_late_response_too(world: World, bar: Counter) -> None:
     limited(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
     tap_id = bar.sale(1)

@@ -1,4 +1,4 @@
-"""What a reader says whose store failed, before it ends."""
+"""The CLOSED page after a storage failure."""
 
 from __future__ import annotations
 
