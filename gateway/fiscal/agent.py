@@ -84,7 +84,6 @@ class SystemAgent:
 
     @property
     def waiting(self) -> int:
-        """Number of queued sales."""
         return len(self._queue)
 
     async def run_once(self) -> float:

@@ -140,7 +140,6 @@ class ApiThrottle:
         self._failures = 0
 
     async def wait(self) -> None:
-        """Sleep until the current backoff ends."""
         await trio.sleep_until(self._until)
 
     def now_ms(self) -> int:

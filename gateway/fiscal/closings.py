@@ -52,23 +52,16 @@ def sale_rows(
     """Yield a row per sale line. `names` maps (price list digest, product number) to the product's name."""
     numbers = {(signed.author.serial, signed.sale.nonce): signed.sale.number for signed in sales}
     for signed in sales:
-        refunded_receipt = numbers.get((signed.author.serial, signed.sale.about), "")
-        for position, line in enumerate(signed.sale.order.lines, 1):
-            product = names.get((signed.sale.order.catalogue, line.product), "Tip" if line.kind is LineKind.TIP else "")
-            yield (
-                *(
-                    signed.author.name,
-                    f"{signed.author.serial:x}",
-                    signed.sale.number,
-                    format_timestamp(signed.entry.time_ms, zone),
-                    position,
-                    product,
-                ),
-                *(line.quantity, format_euros(line.unit_minor), format_euros(line.discount_minor)),
-                "" if line.rate is None else format_percentage(line.rate),
-                format_euros(line.gross_minor if line.net_minor is None else line.net_minor),
-                *(format_euros(line.gross_minor), refunded_receipt, signed.entry.id.hex()),
-            )
+        author, entry, sale = signed.author, signed.entry, signed.sale
+        receipt = (author.name, f"{author.serial:x}", sale.number, format_timestamp(entry.time_ms, zone))
+        refunded_receipt = numbers.get((author.serial, sale.about), "")
+        for position, line in enumerate(sale.order.lines, 1):
+            product = names.get((sale.order.catalogue, line.product), "Tip" if line.kind is LineKind.TIP else "")
+            rate = "" if line.rate is None else format_percentage(line.rate)
+            net = line.gross_minor if line.net_minor is None else line.net_minor
+            prices = map(format_euros, (line.unit_minor, line.discount_minor))
+            totals = map(format_euros, (net, line.gross_minor))
+            yield (*receipt, position, product, line.quantity, *prices, rate, *totals, refunded_receipt, entry.id.hex())
 
 
 def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object, ...]]:
@@ -101,11 +94,7 @@ def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object
         )
         yield (
             *(name, f"{serial:x}", period_name, len(period.numbers), min(period.numbers), max(period.numbers)),
-            *(
-                format_euros(period.gross),
-                by_rate,
-                format_euros(period.vat),
-                format_euros(period.perpetual),
-                format_euros(period.absolute),
-            ),
+            format_euros(period.gross),
+            by_rate,
+            *map(format_euros, (period.vat, period.perpetual, period.absolute)),
         )

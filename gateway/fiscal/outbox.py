@@ -17,8 +17,7 @@ from urllib.parse import quote
 import apsw
 
 from gateway.fiscal.client import Answer
-from gateway.fiscal.serialisation import decode_chain, encode_chain
-from gateway.fiscal.state import Chain
+from gateway.fiscal.state import Chain, decode_chain, encode_chain
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory

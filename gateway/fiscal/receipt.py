@@ -83,12 +83,7 @@ def _vat(rate: int | None, gross_minor: int, net_minor: int, codes: VatCodes) ->
     code = codes.code_for(rate)
     if code is None or rate is None:
         return {"type": _EXEMPT, "code": codes.exemption}
-    return {
-        "type": "VAT_RATE",
-        "code": code,
-        "percentage": format_percentage(rate),
-        **_amounts(gross_minor, net_minor),
-    }
+    return {"type": "VAT_RATE", "code": code, "percentage": format_percentage(rate), **_amounts(gross_minor, net_minor)}
 
 
 def _amounts(gross_minor: int, net_minor: int) -> JsonObject:

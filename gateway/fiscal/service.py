@@ -12,17 +12,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import trio
 
+from gateway.fiscal import client as api
 from gateway.fiscal.acknowledgements import build_acknowledgement
 from gateway.fiscal.agent import IDLE_S, AgentContext, AgentProgress, SystemAgent
-from gateway.fiscal.client import (
-    REQUEST_TIMEOUT_S,
-    ApiThrottle,
-    FiscalClient,
-    HttpsTransport,
-    RequestFailure,
-    TokenCache,
-    parse_api_address,
-)
 from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, ProcessedSale, open_outbox
 from gateway.fiscal.pending import TakeoverState
@@ -63,12 +55,9 @@ class AcknowledgementPublisher:
     """Stores fiscal acknowledgements, which the mesh replicates to tell registers which sales were submitted."""
 
     def __init__(
-        self,
-        acknowledgements: FiscalAckStore,
-        sent: Iterable[ProcessedSale],
-        on_progress: Callable[[AgentProgress], None],
+        self, acks: FiscalAckStore, sent: Iterable[ProcessedSale], on_progress: Callable[[AgentProgress], None]
     ) -> None:
-        self._acknowledgements, self._on_progress = acknowledgements, on_progress
+        self._acks, self._on_progress = acks, on_progress
         self._last_sales = {sale.system: sale for sale in sent}
         self._records: dict[str, RecordAccepted] = {}
         self._next_publish_at: dict[str, float] = {}
@@ -86,7 +75,7 @@ class AcknowledgementPublisher:
         if is_between_sales and is_due and system in self._last_sales and system in self._records:
             self._next_publish_at[system] = trio.current_time() + ACKNOWLEDGEMENT_INTERVAL_S
             with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
-                self._acknowledgements.put(
+                self._acks.put(
                     build_acknowledgement(
                         progress.chain, self._last_sales[system], self._records[system], SYSTEM_RUNTIME.unix_ms()
                     )
@@ -99,26 +88,30 @@ class ClientFactory:
     """Creates API clients that share one token and one throttle."""
 
     address: str
-    tokens: TokenCache
-    throttle: ApiThrottle
+    tokens: api.TokenCache
+    throttle: api.ApiThrottle
     timeout_s: float
 
-    def client(self) -> FiscalClient:
-        return FiscalClient(HttpsTransport(parse_api_address(self.address), self.timeout_s), self.tokens, self.throttle)
+    def client(self) -> api.FiscalClient:
+        return api.FiscalClient(
+            api.HttpsTransport(api.parse_api_address(self.address), self.timeout_s), self.tokens, self.throttle
+        )
 
 
-def make_client_factory(address: str, key: Path, timeout_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
+def make_client_factory(address: str, key: Path, timeout_s: float = api.REQUEST_TIMEOUT_S) -> ClientFactory:
     """Read the API key from the file `key`. No connection is opened yet."""
-    throttle = ApiThrottle(SYSTEM_RUNTIME.jitter, SYSTEM_RUNTIME.unix_ms)
+    throttle = api.ApiThrottle(SYSTEM_RUNTIME.jitter, SYSTEM_RUNTIME.unix_ms)
     return ClientFactory(
         address,
-        TokenCache(read_key(key), HttpsTransport(parse_api_address(address), timeout_s), throttle),
+        api.TokenCache(read_key(key), api.HttpsTransport(api.parse_api_address(address), timeout_s), throttle),
         throttle,
         timeout_s,
     )
 
 
-def load_client_factory(outbox: FiscalOutbox, directory: Path, timeout_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
+def load_client_factory(
+    outbox: FiscalOutbox, directory: Path, timeout_s: float = api.REQUEST_TIMEOUT_S
+) -> ClientFactory:
     """Return a factory for the configured API, or raise :class:`NotSetUp`."""
     address = outbox.fact(API)
     if address is None:
@@ -157,7 +150,7 @@ async def run_agent(
     warn: Callable[[str], None],
     *,
     takes_over: bool = False,
-    timeout_s: float = REQUEST_TIMEOUT_S,
+    timeout_s: float = api.REQUEST_TIMEOUT_S,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Submit sales until cancelled. Pass the number of active systems to `task_status.started`."""
@@ -167,28 +160,16 @@ async def run_agent(
         ledger = LedgerSalesSource(directory, identity.root, SYSTEM_RUNTIME.unix_ms)
         ledger.abandoned_logs = load_abandoned_logs(outbox)
         await trio.to_thread.run_sync(ledger.refresh)
-        context = AgentContext(
-            ledger,
-            {sale.nonce: sale for sale in outbox.sales()},
-            outbox,
-            clients.throttle.now_ms,
-            SYSTEM_RUNTIME.jitter,
-            trio.sleep,
-        )
-        acknowledgements = FiscalAckStore(directory, identity.root)
-        publisher = AcknowledgementPublisher(acknowledgements, context.sent.values(), on_progress)
-        agents = [
-            SystemAgent(
-                system,
-                load_register_config(outbox, system, identity.root),
-                clients.client(),
-                context,
-                publisher.on_progress,
-            )
-            for system in outbox.systems()
-            if not system.is_decommissioned
-        ]
-        await _take_over(agents, outbox, clients, acknowledgements if takes_over else None)
+        processed = {sale.nonce: sale for sale in outbox.sales()}
+        context = AgentContext(ledger, processed, outbox, clients.throttle.now_ms, SYSTEM_RUNTIME.jitter, trio.sleep)
+        acks = FiscalAckStore(directory, identity.root)
+        publisher = AcknowledgementPublisher(acks, context.sent.values(), on_progress)
+        agents = []
+        for system in outbox.systems():
+            if not system.is_decommissioned:
+                config = load_register_config(outbox, system, identity.root)
+                agents.append(SystemAgent(system, config, clients.client(), context, publisher.on_progress))
+        await _take_over(agents, outbox, clients, acks if takes_over else None)
         task_status.started(len(agents))
         async with trio.open_nursery() as nursery:
             for agent in agents:
@@ -210,31 +191,31 @@ async def _run_forever(agent: SystemAgent) -> None:
 
 
 async def _take_over(
-    agents: list[SystemAgent], outbox: FiscalOutbox, clients: ClientFactory, acknowledgements: FiscalAckStore | None
+    agents: list[SystemAgent], outbox: FiscalOutbox, clients: ClientFactory, acks: FiscalAckStore | None
 ) -> None:
     """Resume systems that existed before this machine was set up.
 
-    `acknowledgements` is None without `--take-over`. In that case, raise :class:`UsedElsewhere` if the API has records.
+    `acks` is None without `--take-over`. In that case, raise :class:`UsedElsewhere` if the API has records.
     """
     preexisting = set(json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]"))
     if not preexisting:
         return
     remote_records = await fetch_remote_records(clients.client())
-    if isinstance(remote_records, RequestFailure):
+    if isinstance(remote_records, api.RequestFailure):
         raise PeerError(
             f"{remote_records.message}. Cannot check whether another agent has used these systems, so nothing was sent"
         )
     chains = group_into_chains(remote_records)
     # Include systems without records, because a predecessor system may have received the register's sales.
     used = [agent for agent in agents if agent.chain.system in preexisting and remote_records]
-    if used and acknowledgements is None:
+    if used and acks is None:
         names = ", ".join(agent.register for agent in used)
         raise UsedElsewhere(
             f"another agent may have sent sales of {names}. Two at once would break their chains. Be sure that it has "
             f"stopped for good, then start this one with --take-over"
         )
     records = {record.entry: record for record in remote_records}
-    newest = {} if acknowledgements is None else await trio.to_thread.run_sync(acknowledgements.newest)
+    newest = {} if acks is None else await trio.to_thread.run_sync(acks.newest)
     for agent in used:
         agent.take_over(TakeoverState(chains.get(first_record_key(agent.chain.system), []), records, newest))
     outbox.keep_fact(PREEXISTING_SYSTEMS, "[]")

@@ -1,14 +1,20 @@
-"""Persistent state of the fiscal submission state machine in `chain.py`."""
+"""State of the fiscal submission state machine in `chain.py`, and its on-disk format.
+
+A chain is stored as deterministic CBOR, with each object encoded as `[tag, field, ...]`. Fields are positional: to
+change a class's fields, give it a new tag or decode both layouts.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
+from typing import Any, Final
 
-from gateway.fiscal.phases import New, Outage, Phase, Stopped
+from gateway.fiscal.phases import Buffer, Closing, Live, New, Online, Outage, Phase, Replaying, Stopped, StopReason
 from gateway.fiscal.protocol import RecordRequest
-from gateway.fiscal.records import RecordSource
-from mesh.errors import LocalError
+from gateway.fiscal.records import RecordSource, RecordStep
+from mesh.core.codec import Value, decode, encode
+from mesh.errors import LocalError, StorageError, TapmeshError
 
 
 class InvalidChainEvent(LocalError):
@@ -69,3 +75,64 @@ class Chain:
     def request(self) -> RecordRequest | None:
         """The request to send or retry now, if any."""
         return None if self.sending is None or isinstance(self.phase, Outage | Stopped) else self.sending.request
+
+
+CHAIN_BYTES_MAX: Final = 1024 * 1024
+"""A chain includes its request in flight, which takes 70 kB for a receipt of 128 lines."""
+_CLASSES: Final[dict[str, type[Any]]] = {
+    "Chain": Chain,
+    "Sending": InFlightRequest,
+    "Request": RecordRequest,
+    "Intention": Intention,
+    "Place": RecordSource,
+    "New": New,
+    "Live": Live,
+    "Outage": Outage,
+    "Replaying": Replaying,
+    "Closing": Closing,
+    "Stopped": Stopped,
+    "Buffer": Buffer,
+    "Online": Online,
+    "How": SendMode,
+    "Step": RecordStep,
+    "Why": StopReason,
+}
+"""Classes by stored tag. Existing databases contain these tags, so they must not change."""
+_TAGS: Final = {cls: tag for tag, cls in _CLASSES.items()}
+_DICT_TAG: Final = "headers"
+
+
+def encode_chain(chain: Chain) -> bytes:
+    return encode(_to_cbor(chain))
+
+
+def decode_chain(data: bytes) -> Chain:
+    """Decode the output of :func:`encode_chain`, or raise `StorageError`."""
+    try:
+        chain = _from_cbor(decode(data, bytes_max=CHAIN_BYTES_MAX))
+    except (TapmeshError, LookupError, TypeError, ValueError) as error:
+        raise StorageError(f"the stored state of a fiscal system cannot be read: {error}") from error
+    if not isinstance(chain, Chain):
+        raise StorageError("the stored state of a fiscal system has the wrong type")
+    return chain
+
+
+def _to_cbor(value: Any) -> Value:
+    if isinstance(value, Enum):
+        return [_TAGS[type(value)], value.value]
+    if isinstance(value, dict):
+        return [_DICT_TAG, *(text for pair in value.items() for text in pair)]
+    if is_dataclass(value):
+        return [_TAGS[type(value)], *(_to_cbor(getattr(value, field.name)) for field in fields(value))]
+    plain: Value = value
+    return plain
+
+
+def _from_cbor(value: Value) -> object:
+    match value:
+        case [str(tag), *parts] if tag == _DICT_TAG:
+            return dict(zip(parts[::2], parts[1::2], strict=True))
+        case [str(tag), *parts]:
+            return _CLASSES[tag](*map(_from_cbor, parts))
+        case _:
+            return value

@@ -9,20 +9,11 @@ from datetime import datetime
 from hashlib import sha256
 from typing import Any
 
-from gateway.fiscal_trial.canonical import canonical_json
+from gateway.fiscal_trial import settings
 from gateway.fiscal_trial.records import IncomingRecord, append_record, render_created, require_record
 from gateway.fiscal_trial.resources import commissioned_chain
-from gateway.fiscal_trial.settings import (
-    FirstAnchor,
-    OldAnchor,
-    RemainingRule,
-    ReplayBase64,
-    ReplayHash,
-    ReplayRecordRule,
-    ResolvedIdRule,
-)
 from gateway.fiscal_trial.state import DAY, OutageReplay, RecordChain, TrialRecord, TrialState, ValidatedCall, new_id
-from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
+from gateway.fiscal_trial.wire import TrialApiError, TrialResponse, canonical_json
 
 
 def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
@@ -74,7 +65,9 @@ def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> Outage
     """Return the replay that `anchor` continues, or start a new one."""
     outage = chain.outage
     if outage and anchor == outage.anchor:
-        is_over = not outage.remaining and (state.settings.old_anchor is OldAnchor.REFUSED or outage.online_since > 1)
+        is_over = not outage.remaining and (
+            state.settings.old_anchor is settings.OldAnchor.REFUSED or outage.online_since > 1
+        )
         if not is_over:
             return outage
         raise TrialApiError(
@@ -86,7 +79,7 @@ def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> Outage
         )
     if not chain.online:
         raise TrialApiError(422, "this system has made no record online yet, so nothing anchors an outage")
-    if anchor not in (chain.online[-1:] if state.settings.first_anchor is FirstAnchor.LAST else chain.online):
+    if anchor not in (chain.online[-1:] if state.settings.first_anchor is settings.FirstAnchor.LAST else chain.online):
         raise TrialApiError(422, f"operation.record.id must be the last record made online: {chain.online[-1]}")
     return OutageReplay(anchor, chain.records[anchor].signature)
 
@@ -106,7 +99,7 @@ def _check_remaining(state: TrialState, outage: OutageReplay, remaining: int) ->
     if not outage.remaining:
         return
     expected = outage.remaining - 1
-    if remaining < expected or (remaining > expected and state.settings.remaining is RemainingRule.EXACT):
+    if remaining < expected or (remaining > expected and state.settings.remaining is settings.RemainingRule.EXACT):
         rule = f"{expected} after the {outage.remaining} of the record before"
         raise TrialApiError(
             422, f"X-Replay-Remaining says how many are left after this one: {rule}, and not {remaining}"
@@ -123,7 +116,7 @@ def _resolve_reference(
     if offset >= len(outage.ids):
         raise TrialApiError(422, f"record.offset {offset} names no record before this one, which is {len(outage.ids)}")
     referenced = require_record(chain, outage.ids[offset])
-    by_anchor = state.settings.replay_record is ReplayRecordRule.ANCHOR
+    by_anchor = state.settings.replay_record is settings.ReplayRecordRule.ANCHOR
     expected = outage.anchor if by_anchor else referenced.id
     if reference["id"] != expected:
         rule = "the last record made online" if by_anchor else "the id of the replayed record"
@@ -135,32 +128,32 @@ def _render_replayed(state: TrialState, record: TrialRecord) -> dict[str, Any]:
     """Render the response with the record's id in the field that the `resolved_id` setting selects."""
     body = render_created(state, record)
     content = body["content"]
-    if state.settings.resolved_id is not ResolvedIdRule.ID:
+    if state.settings.resolved_id is not settings.ResolvedIdRule.ID:
         content["id"] = record.replay
         content.pop("replayed_by")
         content[state.settings.resolved_id.value] = {"id": record.id}
     return body
 
 
-def replay_hash(content: Mapping[str, Any], variant: ReplayHash, alphabet: ReplayBase64) -> str:
+def replay_hash(content: Mapping[str, Any], variant: settings.ReplayHash, alphabet: settings.ReplayBase64) -> str:
     """Return the expected `X-Replay-Hash` for the `content` of a REPLAY intention."""
     digest = sha256(_hashed(content, variant)).digest()
-    return (b64encode if alphabet is ReplayBase64.STANDARD else urlsafe_b64encode)(digest).decode("ascii")
+    return (b64encode if alphabet is settings.ReplayBase64.STANDARD else urlsafe_b64encode)(digest).decode("ascii")
 
 
-def _hashed(content: Mapping[str, Any], variant: ReplayHash) -> bytes:
+def _hashed(content: Mapping[str, Any], variant: settings.ReplayHash) -> bytes:
     operation = content["operation"]
     seed: bytes = operation["seed"].encode("utf-8")
     match variant:
-        case ReplayHash.WHOLE_CONTENT:
+        case settings.ReplayHash.WHOLE_CONTENT:
             return canonical_json(content)
-        case ReplayHash.OPERATION:
+        case settings.ReplayHash.OPERATION:
             return canonical_json(operation)
-        case ReplayHash.SEED_THEN_RECORD:
+        case settings.ReplayHash.SEED_THEN_RECORD:
             return seed + canonical_json(operation["content"])
-        case ReplayHash.RECORD_THEN_SEED:
+        case settings.ReplayHash.RECORD_THEN_SEED:
             return canonical_json(operation["content"]) + seed
-        case ReplayHash.RECORD_ALONE:
+        case settings.ReplayHash.RECORD_ALONE:
             return canonical_json(operation["content"])
-        case ReplayHash.BODY_WITHOUT_METADATA:
+        case settings.ReplayHash.BODY_WITHOUT_METADATA:
             return canonical_json({"content": content})

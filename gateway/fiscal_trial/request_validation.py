@@ -10,9 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from gateway.fiscal_trial.record_shapes import METADATA, RECORD
-from gateway.fiscal_trial.setup_shapes import CHANGED, CREATED, TOKEN
-from gateway.fiscal_trial.shape import an_object, fields
+from gateway.fiscal_trial.schemas import CHANGED, CREATED, METADATA, RECORD, TOKEN, an_object, fields
 from gateway.fiscal_trial.wire import TrialApiError, TrialRequest
 
 VERSION: Final = "2026-06-01"

@@ -12,11 +12,10 @@ from hashlib import sha256
 from typing import Any, Final
 
 from gateway.fiscal_trial import records, resources, tokens
-from gateway.fiscal_trial.canonical import NotCanonical
 from gateway.fiscal_trial.replay import accept_replayed
 from gateway.fiscal_trial.request_validation import TrialRoute, check_headers, parse_route, read_body
 from gateway.fiscal_trial.state import DAY, CachedResponse, TrialState, ValidatedCall, new_id
-from gateway.fiscal_trial.wire import TrialApiError, TrialRequest, TrialResponse, error_response
+from gateway.fiscal_trial.wire import NotCanonical, TrialApiError, TrialRequest, TrialResponse, error_response
 
 _UNCACHED_STATUSES: Final = frozenset({401, 409, 429})
 """Transient errors, which are not cached under the request's idempotency key."""

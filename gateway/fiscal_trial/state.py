@@ -9,9 +9,8 @@ from datetime import UTC, datetime, timedelta
 from hashlib import sha256, sha384
 from typing import Any, Final
 
-from gateway.fiscal_trial.canonical import canonical_json
 from gateway.fiscal_trial.settings import TrialSettings
-from gateway.fiscal_trial.wire import TrialResponse
+from gateway.fiscal_trial.wire import TrialResponse, canonical_json
 
 DAY: Final = timedelta(hours=24)
 """Lifetime of tokens and idempotency keys, and maximum length of an outage."""

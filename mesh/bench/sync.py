@@ -82,7 +82,6 @@ class SyncBenchmark:
         return SyncRound(sent, received, _run_worker("limit", str(self._sender)))
 
     def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
-        """Return the JSON result for `rounds`."""
         return _summarise(self._size, rounds, self._entry_bytes)
 
 

@@ -94,12 +94,7 @@ class ThreadTracker:
         self._running = 0
         self._ended = trio.Event()
 
-    async def __call__(
-        self,
-        work: Callable[[], _Result],
-        *,
-        limiter: trio.CapacityLimiter | None = None,
-    ) -> _Result:
+    async def __call__(self, work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
         self._running += 1
         try:
             return await SYSTEM_RUNTIME.in_thread(work, limiter=limiter)

@@ -20,28 +20,11 @@ from mesh.core.chain import encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries import wristband_record
 from mesh.entries.packed_record import mac
 from mesh.entries.tap_body import TapBody
-from mesh.entries.wristband_record import (
-    NO_PARENT,
-    PACKED_VERSION,
-    RECORD_SIGNATURE_DOMAIN,
-    RECORD_VERSION,
-    WristbandRecord,
-    key_id,
-    parent_field,
-    reader_field,
-    record_hash,
-)
 from mesh.limits import BATCH_ENTRIES_MAX
-from mesh.shell.identity.keys import (
-    CERTIFICATE_FILE,
-    LINK_KEY_FILE,
-    LOG_KEY_FILE,
-    ROOT_FILE,
-    create_key_file,
-    write_certificate,
-)
+from mesh.shell.identity import keys
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
@@ -95,7 +78,7 @@ class _Writer:
 class _WristbandState:
     """A wristband's current record. `sealed` is its encoding with the signature or MAC."""
 
-    record: WristbandRecord
+    record: wristband_record.WristbandRecord
     sealed: bytes
     serial: bytes = b""
 
@@ -127,10 +110,13 @@ class BenchVenue:
         """Create an empty device and return its directory. The default role is courier."""
         directory = self.directory / name
         directory.mkdir()
-        link, log = create_key_file(directory / LINK_KEY_FILE), create_key_file(directory / LOG_KEY_FILE)
+        link, log = (
+            keys.create_key_file(directory / keys.LINK_KEY_FILE),
+            keys.create_key_file(directory / keys.LOG_KEY_FILE),
+        )
         certificate = self._certificate(name, link.public_key, log.public_key, *(roles or (Role.COURIER,)))
-        write_certificate(directory / ROOT_FILE, self.root.der)
-        write_certificate(directory / CERTIFICATE_FILE, certificate.der)
+        keys.write_certificate(directory / keys.ROOT_FILE, self.root.der)
+        keys.write_certificate(directory / keys.CERTIFICATE_FILE, certificate.der)
         return directory
 
     def fill(
@@ -238,16 +224,23 @@ def _write_taps(
 
 def _issue_wristband(wristband_id: bytes, writer: _Writer) -> _WristbandState:
     """Return a newly issued wristband with a zero balance."""
-    version = RECORD_VERSION if writer.card_mac_key is None else PACKED_VERSION
-    reader = reader_field(version, key_id(writer.certificate.log_key))
-    return _authenticate_record(writer, WristbandRecord(wristband_id, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
+    version = wristband_record.RECORD_VERSION if writer.card_mac_key is None else wristband_record.PACKED_VERSION
+    reader = wristband_record.reader_field(version, wristband_record.key_id(writer.certificate.log_key))
+    return _authenticate_record(
+        writer,
+        wristband_record.WristbandRecord(
+            wristband_id, EVENT, 1, 0, 0, 0, 0, reader, wristband_record.NO_PARENT, version
+        ),
+    )
 
 
-def _authenticate_record(writer: _Writer, record: WristbandRecord) -> _WristbandState:
+def _authenticate_record(writer: _Writer, record: wristband_record.WristbandRecord) -> _WristbandState:
     encoded = record.encode()
     if writer.card_mac_key is not None:
         return _WristbandState(record, encoded + mac(writer.card_mac_key, encoded))
-    return _WristbandState(record, encoded + writer.key.sign(RECORD_SIGNATURE_DOMAIN + encoded).signature)
+    return _WristbandState(
+        record, encoded + writer.key.sign(wristband_record.RECORD_SIGNATURE_DOMAIN + encoded).signature
+    )
 
 
 def _append_tap(
@@ -257,8 +250,10 @@ def _append_tap(
         wristband.record,
         seq=wristband.record.seq + 1,
         balance=wristband.record.balance + (amount if operation is Operation.TOP_UP else -amount),
-        reader=reader_field(wristband.record.version, key_id(writer.certificate.log_key)),
-        parent=parent_field(wristband.record.version, record_hash(wristband.sealed)),
+        reader=wristband_record.reader_field(
+            wristband.record.version, wristband_record.key_id(writer.certificate.log_key)
+        ),
+        parent=wristband_record.parent_field(wristband.record.version, wristband_record.record_hash(wristband.sealed)),
     )
     after = _authenticate_record(writer, record)
     body = TapBody(tap_id, operation, amount, wristband.sealed, after.sealed, bytes(32)).encode()

@@ -7,19 +7,9 @@ from dataclasses import dataclass
 from math import inf, isinf
 from typing import Any, Final
 
+from mesh.planning import figures
 from mesh.planning.changes import VariantComparison, VariantResult, compare, count_variants
 from mesh.planning.clone import CloneSample
-from mesh.planning.figures import (
-    CloneFigures,
-    CloneGroups,
-    LastZone,
-    MoneyFigures,
-    Quantiles,
-    draw_samples,
-    group_clones,
-    last_zones,
-    money_figures,
-)
 from mesh.planning.plan import VenuePlan
 
 FORMAT: Final = "tapmesh-plan/1"
@@ -32,9 +22,9 @@ class PlanAnalysis:
     plan: VenuePlan
     seed: int
     samples: tuple[CloneSample, ...]
-    groups: CloneGroups
-    money: MoneyFigures
-    last: tuple[LastZone, ...]
+    groups: figures.CloneGroups
+    money: figures.MoneyFigures
+    last: tuple[figures.LastZone, ...]
     comparison: VariantComparison
 
 
@@ -43,7 +33,7 @@ def analyse_plan(
 ) -> PlanAnalysis:
     """Simulate the plan and its variants. `progress` receives the completed fraction, from 0 to 1."""
     drawn: list[CloneSample] = []
-    for sample in draw_samples(plan, seed, samples):
+    for sample in figures.draw_samples(plan, seed, samples):
         drawn.append(sample)
         if len(drawn) % 500 == 0:
             progress(len(drawn) / samples / 2)
@@ -59,9 +49,9 @@ def analyse_plan(
         plan=plan,
         seed=seed,
         samples=tuple(drawn),
-        groups=group_clones(drawn),
-        money=money_figures(plan, drawn),
-        last=last_zones(drawn),
+        groups=figures.group_clones(drawn),
+        money=figures.money_figures(plan, drawn),
+        last=figures.last_zones(drawn),
         comparison=compare(plan, seed, drawn, step),
     )
 
@@ -121,18 +111,18 @@ def as_json(analysis: PlanAnalysis) -> dict[str, Any]:
     }
 
 
-def _clones(figures: CloneFigures | None) -> dict[str, Any] | None:
-    if figures is None:
+def _clones(group: figures.CloneFigures | None) -> dict[str, Any] | None:
+    if group is None:
         return None
     return {
-        "clones": figures.clones,
-        "refused_at_once_part": round(figures.refused_at_once, 6),
-        "never_everywhere_part": round(figures.never_everywhere, 6),
-        "first_bar": _times(figures.first_bar_s),
-        "both_bars": _times(figures.both_bars_s),
-        "every_reader": _times(figures.every_reader_s),
-        "taps": _numbers(figures.taps),
-        "spent_minor": _numbers(figures.spent_minor),
+        "clones": group.clones,
+        "refused_at_once_part": round(group.refused_at_once, 6),
+        "never_everywhere_part": round(group.never_everywhere, 6),
+        "first_bar": _times(group.first_bar_s),
+        "both_bars": _times(group.both_bars_s),
+        "every_reader": _times(group.every_reader_s),
+        "taps": _numbers(group.taps),
+        "spent_minor": _numbers(group.spent_minor),
     }
 
 
@@ -147,16 +137,16 @@ def _effect(result: VariantResult) -> dict[str, Any]:
     }
 
 
-def _times(quantiles: Quantiles) -> dict[str, dict[str, float | bool | None]]:
+def _times(quantiles: figures.Quantiles) -> dict[str, dict[str, float | bool | None]]:
     return {
         name: {"seconds": None if isinf(value) else round(value, 3), "never": value == inf}
         for name, value in _named(quantiles)
     }
 
 
-def _numbers(quantiles: Quantiles) -> dict[str, int]:
+def _numbers(quantiles: figures.Quantiles) -> dict[str, int]:
     return {name: round(value) for name, value in _named(quantiles)}
 
 
-def _named(quantiles: Quantiles) -> tuple[tuple[str, float], ...]:
+def _named(quantiles: figures.Quantiles) -> tuple[tuple[str, float], ...]:
     return ("p50", quantiles.p50), ("p99", quantiles.p99), ("worst", quantiles.worst)

@@ -109,7 +109,6 @@ def compare(
 
 
 def clones_to_compare(variants: int) -> int:
-    """Return the number of samples per variant."""
     return max(SAMPLES_MIN, min(SAMPLE_BUDGET // max(1, variants), SAMPLES_TO_COMPARE))
 
 

@@ -9,17 +9,9 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesh import limits
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.limits import (
-    AMOUNT_MINOR_MAX,
-    PLAN_COURIERS_MAX,
-    PLAN_DURATION_S_MAX,
-    PLAN_READERS_PER_ZONE_MAX,
-    PLAN_STOPS_MAX,
-    ZONE_CHARS_MAX,
-    ZONES_MAX,
-)
 
 GOSSIP_S: Final = 0.25
 """Delay per gossip hop in a busy zone: one tick of the replication node. Announcements usually take tens of ms."""
@@ -126,8 +118,8 @@ class VenuePlan:
         known = [zone.name for zone in self.zones]
         for index, network in enumerate(self.networks):
             _check_zone_names(network, known, "network", index, "zones")
-        if len(self.couriers) > PLAN_COURIERS_MAX:
-            raise BadPlan(f"there are {len(self.couriers)} couriers: at most {PLAN_COURIERS_MAX} can be planned")
+        if len(self.couriers) > limits.PLAN_COURIERS_MAX:
+            raise BadPlan(f"there are {len(self.couriers)} couriers: at most {limits.PLAN_COURIERS_MAX} can be planned")
         for index, courier in enumerate(self.couriers):
             _check_courier(courier, known, index)
         _check_money(self.money, self.currency)
@@ -141,7 +133,6 @@ class VenuePlan:
         return next(zone for zone in self.zones if zone.name == name)
 
     def stops(self, courier: CourierRoute) -> tuple[str, ...]:
-        """Return the zones that `courier` can visit."""
         return tuple(zone.name for zone in self.zones) if courier.wanders else courier.stops
 
     def is_online(self, name: str) -> bool:
@@ -165,8 +156,8 @@ def parse_length(text: str) -> float:
         raise BadPlan(f"{text!r} is not a length of time: write it like 90s, 20m or 1h30m")
     hours, minutes, seconds = (float(part or 0) for part in match.groups())
     total = hours * 3600 + minutes * 60 + seconds
-    if total > PLAN_DURATION_S_MAX:
-        raise BadPlan(f"{text!r} is too long: at most {format_length(PLAN_DURATION_S_MAX)}")
+    if total > limits.PLAN_DURATION_S_MAX:
+        raise BadPlan(f"{text!r} is too long: at most {format_length(limits.PLAN_DURATION_S_MAX)}")
     return total
 
 
@@ -190,15 +181,17 @@ def format_length(seconds: float) -> str:
 
 
 def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
-    if not 1 <= len(zones) <= ZONES_MAX:
-        raise BadPlan(f"a plan has 1 to {ZONES_MAX} zones, and this one has {len(zones)}: add one with --zone main:12")
+    if not 1 <= len(zones) <= limits.ZONES_MAX:
+        raise BadPlan(
+            f"a plan has 1 to {limits.ZONES_MAX} zones, and this one has {len(zones)}: add one with --zone main:12"
+        )
     for index, zone in enumerate(zones):
         _check_name(zone.name, index)
         if any(other.name == zone.name for other in zones[:index]):
             raise BadPlan(f"there are two zones {zone.name!r}: rename one", table="zone", index=index, key="name")
-        if not 0 <= zone.readers <= PLAN_READERS_PER_ZONE_MAX:
+        if not 0 <= zone.readers <= limits.PLAN_READERS_PER_ZONE_MAX:
             message = f"zone {zone.name!r} has {zone.readers} readers: write a number from 0 to "
-            raise BadPlan(f"{message}{PLAN_READERS_PER_ZONE_MAX}", table="zone", index=index, key="readers")
+            raise BadPlan(f"{message}{limits.PLAN_READERS_PER_ZONE_MAX}", table="zone", index=index, key="readers")
         for key, outage in (("outage", zone.outage), ("blackout", zone.blackout)):
             if outage is not None:
                 _check_outage(zone.name, outage, index, key)
@@ -208,9 +201,10 @@ def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
 
 def _check_name(name: str, index: int) -> None:
     printable = name.isprintable() and name == name.strip() and not _NAME_FORBIDDEN & set(name)
-    if not printable or not 1 <= len(name) <= ZONE_CHARS_MAX or name == "none":
+    if not printable or not 1 <= len(name) <= limits.ZONE_CHARS_MAX or name == "none":
         message = (
-            f"{name!r} is not a valid zone name: write 1 to {ZONE_CHARS_MAX} letters, digits or dashes, not 'none'"
+            f"{name!r} is not a valid zone name: write 1 to {limits.ZONE_CHARS_MAX} letters, digits or dashes, not "
+            "'none'"
         )
         raise BadPlan(message, table="zone", index=index, key="name")
 
@@ -243,8 +237,8 @@ def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, inde
 
 def _check_courier(courier: CourierRoute, known: list[str], index: int) -> None:
     _check_zone_names(courier.stops or tuple(known), known, "courier", index, "round")
-    if len(courier.stops) > PLAN_STOPS_MAX:
-        message = f"a round of {len(courier.stops)} stops is too long: at most {PLAN_STOPS_MAX}"
+    if len(courier.stops) > limits.PLAN_STOPS_MAX:
+        message = f"a round of {len(courier.stops)} stops is too long: at most {limits.PLAN_STOPS_MAX}"
         raise BadPlan(message, table="courier", index=index, key="round")
     if courier.round_s < CYCLE_S_MIN:
         message = (
@@ -273,7 +267,7 @@ def _check_money(money: SpendingModel, currency: Currency) -> None:
     if money.per_tap_cap_minor is not None:
         amounts["per_tap_cap"] = money.per_tap_cap_minor
     for key, amount_minor in amounts.items():
-        if not 1 <= amount_minor <= AMOUNT_MINOR_MAX:
+        if not 1 <= amount_minor <= limits.AMOUNT_MINOR_MAX:
             raise BadPlan(f"{key} must be positive, for example {currency.format(1250)[4:]}", table="money", key=key)
     if not 0 < money.sales_per_reader_minute <= 60:
         message = f"a reader cannot make {money.sales_per_reader_minute:g} sales a minute: write up to 60, as 1.5"

@@ -190,18 +190,7 @@ class _Table:
         return value
 
 
-_TOP: Final = (
-    "currency",
-    "seed",
-    "samples",
-    "money",
-    "thief",
-    "offline",
-    "copies",
-    "zone",
-    "network",
-    "courier",
-)
+_TOP: Final = ("currency", "seed", "samples", "money", "thief", "offline", "copies", "zone", "network", "courier")
 _MONEY: Final = ("balance", "per_tap_cap", "sale", "sales_per_reader_minute")
 
 

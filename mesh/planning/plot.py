@@ -81,16 +81,10 @@ def terminal_plot(analysis: PlanAnalysis, columns: int, *, colours: bool) -> str
     figure.x_label, figure.y_label = "time", "part"
     for number, curve in enumerate(drawn):
         steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
-        figure.plot(
-            steps, [_clamp_to_canvas(curve.percent(10**step)) for step in steps], lc=curve.colour, label=curve.name
-        )
-        markers = steps[4 + 8 * number :: 8 * len(drawn)]
-        figure.scatter(
-            markers,
-            [_clamp_to_canvas(curve.percent(10**step)) for step in markers],
-            lc=curve.colour,
-            marker=curve.letter,
-        )
+        percents = [_clamp_to_canvas(curve.percent(10**step)) for step in steps]
+        figure.plot(steps, percents, lc=curve.colour, label=curve.name)
+        markers = slice(4 + 8 * number, None, 8 * len(drawn))
+        figure.scatter(steps[markers], percents[markers], lc=curve.colour, marker=curve.letter)
     legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in drawn]
     return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{line}" for line in legend)])
 

@@ -18,8 +18,7 @@ from gateway.fiscal.ordering import MoneyLog, order_sales
 from gateway.fiscal.phases import ApiReachable, Due, Live, NotSent, Outage, RecordAccepted, ResponseLost, Stopped
 from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep, records_of
-from gateway.fiscal.serialisation import decode_chain, encode_chain
-from gateway.fiscal.state import Chain
+from gateway.fiscal.state import Chain, decode_chain, encode_chain
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role

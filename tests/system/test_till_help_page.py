@@ -15,7 +15,7 @@ from tests.chromium import Chromium
 from tests.counter import EUR, World
 from tests.fingers import Fingers
 from tests.still_page import still_page
-from tests.unit.reader.display.test_till_help import copied, refused
+from tests.unit.reader.display.test_assistance import copied, refused
 
 
 @pytest.mark.proves("C3")

@@ -28,12 +28,12 @@ PURE: Final = tuple(
     gateway.backends.delivery gateway.backends.event gateway.fiscal.chain
     gateway.fiscal.formats gateway.fiscal.ordering gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.receipt
     gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.protocol
-    gateway.fiscal.serialisation gateway.fiscal.settings gateway.fiscal.state
-    gateway.fiscal.takeover gateway.fiscal_trial.canonical gateway.fiscal_trial.faults
-    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal gateway.fiscal_trial.record_shapes
+    gateway.fiscal.settings gateway.fiscal.state
+    gateway.fiscal.takeover gateway.fiscal_trial.faults
+    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal gateway.fiscal_trial.schemas
     gateway.fiscal_trial.records gateway.fiscal_trial.replay
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
-    gateway.fiscal_trial.settings gateway.fiscal_trial.setup_shapes gateway.fiscal_trial.shape
+    gateway.fiscal_trial.settings
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
     gateway.forward gateway.settlement.accounts gateway.settlement.authorisation gateway.settlement.closing
     gateway.settlement.ingest gateway.settlement.ledger gateway.settlement.log_contents gateway.settlement.logs

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.views.register.day import CASH_IN_OPERATIONS, BusinessDay, add_entry
 from reader.orders.order import CheckoutOrder, OrderPayment

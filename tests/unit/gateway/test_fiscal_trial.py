@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.fiscal_trial.canonical import NotCanonical, canonical_json
 from gateway.fiscal_trial.faults import ApiFault, ApiFaultKind, parse_clock_offset, parse_fault
 from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
 from gateway.fiscal_trial.journal import format_report, report
@@ -20,7 +19,7 @@ from gateway.fiscal_trial.request_validation import VERSION
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash, TrialSettings
 from gateway.fiscal_trial.state import RecordChain, TrialRecord
-from gateway.fiscal_trial.wire import TrialRequest, TrialResponse
+from gateway.fiscal_trial.wire import NotCanonical, TrialRequest, TrialResponse, canonical_json
 
 # The worked example of the published rules: a buffer of three records in canonical form, and its hashes by reading.
 SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"

@@ -13,9 +13,8 @@ from gateway.fiscal import phases
 from gateway.fiscal.chain import HOUR_MS, step
 from gateway.fiscal.protocol import PollRecord, RecordRequest, RetryRequest, classify_response, idempotency_key
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep
-from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.settings import ReplayRecord, Settings
-from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode
+from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode, decode_chain, encode_chain
 from mesh.core.codec import encode
 from mesh.errors import StorageError
 from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, SOLD_MS, records, sold

@@ -17,26 +17,26 @@ from gateway.fiscal.settings import Settings
 class Api:
     """Accepts only one hash variant and alphabet."""
 
-    def __init__(self, reading: HashVariant, alphabet: Base64Alphabet) -> None:
-        self.reads, self.settings, self.anchors = (reading, alphabet), Settings(), 0
+    def __init__(self, variant: HashVariant, alphabet: Base64Alphabet) -> None:
+        self.reads, self.settings, self.anchors = (variant, alphabet), Settings(), 0
 
     def intention(self, operation: JsonObject) -> JsonObject:
         return {"type": "INTENTION", "operation": operation}
 
-    async def event(self, question: str) -> None:
+    async def renew_anchor(self, question: str) -> None:
         self.anchors += 1
 
-    async def replay(self, question: str, inner: JsonObject, *, wrong: str = "") -> tuple[ProbeResponse, str]:
+    async def replay(self, question: str, inner: JsonObject, *, wrong_hash: str = "") -> tuple[ProbeResponse, str]:
         content = self.intention({"type": "REPLAY", "seed": f"{self.anchors}", "content": inner})
-        made = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
-        return ProbeResponse((wrong or made) == replay_hash(content, *self.reads), "said"), made
+        digest = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
+        return ProbeResponse((wrong_hash or digest) == replay_hash(content, *self.reads), "said"), digest
 
 
-@pytest.mark.parametrize(("reading", "alphabet"), list(product(HashVariant, Base64Alphabet)), ids=str)
+@pytest.mark.parametrize(("variant", "alphabet"), list(product(HashVariant, Base64Alphabet)), ids=str)
 async def test_base64_alphabet_is_detected_despite_ambiguous_hashes(
-    reading: HashVariant, alphabet: Base64Alphabet
+    variant: HashVariant, alphabet: Base64Alphabet
 ) -> None:
     for _ in range(20):
-        async with aclosing(run_probes(Api(reading, alphabet))) as findings:
+        async with aclosing(run_probes(Api(variant, alphabet))) as findings:
             first = await anext(findings)
-        assert first.setting == f"replay_hash={reading.value} replay_base64={alphabet.value}"
+        assert first.setting == f"replay_hash={variant.value} replay_base64={alphabet.value}"

@@ -23,7 +23,7 @@ from gateway.fiscal.records import (
     records_of,
 )
 from gateway.fiscal.settings import Settings, WristbandPayment
-from gateway.fiscal_trial.record_shapes import RECORD
+from gateway.fiscal_trial.schemas import RECORD
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
