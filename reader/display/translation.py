@@ -101,6 +101,8 @@ def _read_po(text: str) -> Catalog:
         return read_po(lines, abort_invalid=True)
     except PoFileError as error:
         raise ValueError(f"line {error.lineno + 1}: invalid PO syntax") from error
+    except ValueError as error:
+        raise ValueError(f"invalid PO header or plural entry: {error}") from error
 
 
 def _parse_po(text: str) -> dict[str, str]:
