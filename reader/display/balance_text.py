@@ -38,14 +38,11 @@ def table(account: MiniStatement, currency: Currency) -> tuple[tuple[str, str, s
     def digits(minor: int) -> str:
         return currency.format(minor).partition(" ")[2]
 
+    def signed(minor: int) -> str:
+        return ("−" if minor < 0 else "+") + digits(abs(minor))
+
     return tuple(
-        (
-            "",
-            line.device_name,
-            f"{'−' if line.change_minor < 0 else '+'}{digits(abs(line.change_minor))}",
-            digits(line.balance_minor),
-        )
-        for line in account.lines
+        ("", line.device_name, signed(line.change_minor), digits(line.balance_minor)) for line in account.lines
     )
 
 

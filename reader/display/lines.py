@@ -18,24 +18,14 @@ from reader.display import assistance, balance_text, payment_text
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import OPERATIONS
-from reader.tap.events import (
-    Amber,
-    AnyNotice,
-    Balance,
-    CommandRejected,
-    Green,
-    OrderSettled,
-    PreviousOrder,
-    Red,
-    Screen,
-    TapNotice,
-)
+from reader.tap import events
+from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
 
 _GREEN_INSTRUCTIONS: Final = {
     Operation.PAYOUT: ": hand this much out in cash",
     Operation.VOID: ": taken back, hand nothing out",
 }
-_WITHOUT_ANTENNA: Final[Mapping[AnyNotice, str]] = {
+_WITHOUT_ANTENNA: Final[Mapping[events.AnyNotice, str]] = {
     TapNotice.ARMED: "{order}: take the payment, and type 'cash' or 'card', or cancel.",
     TapNotice.STILL_ARMED: "{order} still waits: take the payment, and type 'cash' or 'card', or cancel.",
 }
@@ -48,7 +38,7 @@ def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True)
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
             done = order_text(intent, currency) + _GREEN_INSTRUCTIONS.get(intent.operation, "")
             return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
-        case OrderSettled():
+        case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, refusal=refusal, account=account):
             return f"RED    {refusal.staff}{assistance.text(card, account, currency)}"
@@ -70,7 +60,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "ms": round(milliseconds, 3),
                 "already": already,
             }
-        case OrderSettled():
+        case events.OrderSettled():
             return "paid", payment_text.settled_fields(screen)
         case Red(card=card, basket=order, refusal=refusal, account=account):
             order_data = order_fields(order) if order else {}

@@ -235,7 +235,7 @@ def _decode_optional_fields(
         ):
             return about, order
         case _:
-            raise BadIntent("an unfinished tap in this device's store does not say what it is about")
+            raise BadIntent("an unfinished tap in this device's store has invalid optional fields")
 
 
 def new_basket(

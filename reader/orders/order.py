@@ -10,17 +10,9 @@ from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 
 from mesh.core.codec import Value
+from mesh.entries import sale
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import (
-    NONCE_BYTES,
-    LineKind,
-    Order,
-    SaleBody,
-    Tender,
-    derive_tap_id,
-    open_amount_line,
-    parse_order,
-)
+from mesh.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, Tender
 from mesh.errors import PeerError
 from mesh.messages import _, join
 
@@ -83,7 +75,7 @@ class CheckoutOrder:
         """The id of the next tap: a hash that commits to the order's lines."""
         if self.about and not self.tap_attempts:
             return self.nonce  # A refund's first tap names the original tap, which already commits to them.
-        return derive_tap_id(self.nonce, self.content, self.tap_attempts)
+        return sale.derive_tap_id(self.nonce, self.content, self.tap_attempts)
 
     def with_payment(self, payment: OrderPayment) -> CheckoutOrder:
         payments, attempts = (*self.payments, payment), self.tap_attempts + (payment.kind is PaymentMethod.WRISTBAND)
@@ -112,7 +104,7 @@ class CheckoutOrder:
 
 def order_for_amount(amount_minor: int, nonce: bytes, begun_ms: int, cashier: int = 0) -> CheckoutOrder:
     """Build a one-line order for a typed amount. `begun_ms` is Unix time."""
-    return CheckoutOrder(nonce, Order(b"", cashier, 0, begun_ms, (open_amount_line(amount_minor),)))
+    return CheckoutOrder(nonce, Order(b"", cashier, 0, begun_ms, (sale.open_amount_line(amount_minor),)))
 
 
 def _encode_payment(payment: OrderPayment) -> Value:
@@ -140,7 +132,7 @@ def decode_checkout_order(value: Value) -> CheckoutOrder | None:
     match value:
         case [bytes(nonce), body, bytes(about), *rest] if len(nonce) == NONCE_BYTES and len(about) in {0, NONCE_BYTES}:
             try:
-                content = parse_order(body)
+                content = sale.parse_order(body)
             except PeerError:
                 return None
         case _:

@@ -6,24 +6,16 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder
-from reader.payments.handler import (
-    AwaitTerminal,
-    Pay,
-    PaymentContext,
-    PaymentDecision,
-    PaymentEquipment,
-    PaymentHandler,
-    PaymentNotice,
-)
+from reader.payments import handler
 
 
-class BankCardHandler(PaymentHandler):
+class BankCardHandler(handler.PaymentHandler):
     method = PaymentMethod.CARD
     command = "card"
     label = _("Card")
     manner = "by card"
     amount_text = _("{amount} by card")
-    refund_notice = PaymentNotice(
+    refund_notice = handler.PaymentNotice(
         "only_card",
         _("BY CARD"),
         _("It was paid by card."),
@@ -33,8 +25,10 @@ class BankCardHandler(PaymentHandler):
     refund_instruction = _("On the card that paid it.")
     unavailable_text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
 
-    def is_offered(self, equipment: PaymentEquipment) -> bool:
+    def is_offered(self, equipment: handler.PaymentEquipment) -> bool:
         return equipment.has_card_terminal
 
-    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
-        return AwaitTerminal()
+    def pay(
+        self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
+    ) -> handler.PaymentDecision:
+        return handler.AwaitTerminal()

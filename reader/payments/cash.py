@@ -8,24 +8,17 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder, OrderPayment
-from reader.payments.handler import (
-    Pay,
-    PaymentContext,
-    PaymentDecision,
-    PaymentEquipment,
-    PaymentHandler,
-    PaymentNotice,
-)
+from reader.payments import handler
 
 
-class CashHandler(PaymentHandler):
+class CashHandler(handler.PaymentHandler):
     method = PaymentMethod.CASH
     command = "cash"
     example = "cash 20.00"
     label = _("Cash")
     manner = "in cash"
     amount_text = _("{amount} in cash")
-    refund_notice = PaymentNotice(
+    refund_notice = handler.PaymentNotice(
         "only_cash",
         _("IN CASH"),
         _("It was paid in cash."),
@@ -38,13 +31,15 @@ class CashHandler(PaymentHandler):
     )
     opens_drawer = True
 
-    def is_offered(self, equipment: PaymentEquipment) -> bool:
+    def is_offered(self, equipment: handler.PaymentEquipment) -> bool:
         return equipment.has_open_drawer
 
-    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
-        return Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.command] else None
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
+        return handler.Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.command] else None
 
-    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+    def pay(
+        self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
+    ) -> handler.PaymentDecision:
         due, tendered = order.due_minor, request.amount_minor
         if tendered is None or due < 0 or order.refunds_due:
             return OrderPayment(self.method, due)

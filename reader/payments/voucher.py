@@ -16,30 +16,22 @@ from mesh.views.register.voucher_number import VOUCHER_DIGITS, is_voucher_number
 from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time
 from reader.orders.order import CheckoutOrder, OrderPayment
-from reader.payments.handler import (
-    Pay,
-    PaymentContext,
-    PaymentDecision,
-    PaymentHandler,
-    PaymentNotice,
-    PaymentRejected,
-    PendingPayment,
-)
+from reader.payments import handler
 
 _CHOOSE: Final = type_or_touch("type 'voucher'", _("Voucher"))
-WRONG_LENGTH: Final = PaymentNotice(
+WRONG_LENGTH: Final = handler.PaymentNotice(
     "voucher_digits",
     _("TYPE IT AGAIN"),
     _("One moment, please."),
     _("A voucher has 20 digits, and {note} were typed: type them again. {amount} still to pay."),
 )
-NO_KEY: Final = PaymentNotice(
+NO_KEY: Final = handler.PaymentNotice(
     "voucher_unchecked",
     _("NO VOUCHERS"),
     _("This bar takes no vouchers yet."),
     _("This device cannot check vouchers yet: connect it to another device. {amount} still to pay."),
 )
-INVALID: Final = PaymentNotice(
+INVALID: Final = handler.PaymentNotice(
     "no_voucher",
     _("NO VOUCHER"),
     _("This number is not known here."),
@@ -49,20 +41,20 @@ INVALID: Final = PaymentNotice(
     ),
     is_decline=True,
 )
-ALREADY_APPLIED: Final = PaymentNotice(
+ALREADY_APPLIED: Final = handler.PaymentNotice(
     "voucher_pays_already",
     _("PAYS ALREADY"),
     _("This voucher pays for your order already."),
     _("This voucher pays for this order already. {amount} still to pay."),
 )
-SPENT: Final = PaymentNotice(
+SPENT: Final = handler.PaymentNotice(
     "voucher_used",
     _("USED BEFORE"),
     _("This voucher was used before."),
     _("This voucher was used before: {note}. It pays nothing more. {amount} still to pay."),
     is_decline=True,
 )
-WORTH_MORE: Final = PaymentNotice(
+WORTH_MORE: Final = handler.PaymentNotice(
     "voucher_worth_more",
     _("VOUCHER"),
     "",
@@ -74,7 +66,7 @@ WORTH_MORE: Final = PaymentNotice(
 )
 
 
-class VoucherHandler(PaymentHandler):
+class VoucherHandler(handler.PaymentHandler):
     method = PaymentMethod.VOUCHER
     command = "voucher"
     example = "voucher 6500-0482-9301-6529-5926"
@@ -83,7 +75,7 @@ class VoucherHandler(PaymentHandler):
     label = _("Voucher")
     manner = "by voucher"
     amount_text = _("{amount} by voucher")
-    refund_notice = PaymentNotice(
+    refund_notice = handler.PaymentNotice(
         "only_voucher",
         _("BY VOUCHER"),
         _("It was paid by voucher."),
@@ -94,30 +86,36 @@ class VoucherHandler(PaymentHandler):
     is_token = True
     return_token_text = _("Give the voucher back.")
 
-    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
         if words[:1] == [self.command]:
-            return Pay(self.method, reference=strip_separators("".join(words[1:])))
+            return handler.Pay(self.method, reference=strip_separators("".join(words[1:])))
         scanned = strip_separators("".join(words))  # A barcode scanner types only the number.
-        return Pay(self.method, reference=scanned) if is_voucher_number(scanned) else None
+        return handler.Pay(self.method, reference=scanned) if is_voucher_number(scanned) else None
 
-    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+    def pay(
+        self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
+    ) -> handler.PaymentDecision:
         if order.refunds_due:
             return order.refunds_due[0]
         number, terms = request.reference or (context.pending or request).reference, context.terms
         if len(number) != VOUCHER_DIGITS:
-            return PaymentRejected(WRONG_LENGTH, str(len(number)))
+            return handler.PaymentRejected(WRONG_LENGTH, str(len(number)))
         if terms is None or terms.card_mac_key is None:
-            return PaymentRejected(NO_KEY)
+            return handler.PaymentRejected(NO_KEY)
         value_minor, reference = voucher_value(terms.card_mac_key, number), number.encode()
         if value_minor is None:
-            return PaymentRejected(INVALID)
+            return handler.PaymentRejected(INVALID)
         if any(payment.reference == reference for payment in order.payments):
-            return PaymentRejected(ALREADY_APPLIED)
+            return handler.PaymentRejected(ALREADY_APPLIED)
         if uses := context.voucher_uses(reference):
-            return PaymentRejected(SPENT, f"{context.name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}")
+            return handler.PaymentRejected(
+                SPENT, f"{context.name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}"
+            )
         if value_minor > order.due_minor and request.reference:
             value, loss = terms.currency.format(value_minor), terms.currency.format(value_minor - order.due_minor)
             attendee = _("Your voucher is worth {value}. Nothing is given back for the rest.").format(value=value)
             staff = _("The guest would lose {loss}: {choose} to take it all the same, or have it paid in another way.")
-            return PendingPayment(request, order, WORTH_MORE, value, attendee, staff.format(loss=loss, choose=_CHOOSE))
+            return handler.PendingPayment(
+                request, order, WORTH_MORE, value, attendee, staff.format(loss=loss, choose=_CHOOSE)
+            )
         return OrderPayment(self.method, min(value_minor, order.due_minor), reference)

@@ -8,18 +8,10 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
-from reader.payments.handler import (
-    AwaitWristband,
-    Pay,
-    PaymentContext,
-    PaymentDecision,
-    PaymentHandler,
-    PaymentNotice,
-    PaymentRejected,
-)
+from reader.payments import handler
 
 
-class WristbandHandler(PaymentHandler):
+class WristbandHandler(handler.PaymentHandler):
     method = PaymentMethod.WRISTBAND
     command = "wristband"
     prompt = "part"
@@ -27,7 +19,7 @@ class WristbandHandler(PaymentHandler):
     label = _("Wristband")
     manner = "by wristband"
     amount_text = _("{amount} by wristband")
-    refund_notice = PaymentNotice(
+    refund_notice = handler.PaymentNotice(
         "only_wristband",
         _("BY WRISTBAND"),
         _("Please hold the wristband that paid to the reader."),
@@ -35,10 +27,12 @@ class WristbandHandler(PaymentHandler):
     )
     uses_antenna = True
 
-    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
-        return Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.prompt] else None
+    def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
+        return handler.Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.prompt] else None
 
-    def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
+    def pay(
+        self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
+    ) -> handler.PaymentDecision:
         if order.refunds_due and order.due_minor > 0:  # The order reverses a credit, such as a returned deposit.
-            return PaymentRejected(self.refund_notice)
-        return AwaitWristband(next_basket(order, request.amount_minor))
+            return handler.PaymentRejected(self.refund_notice)
+        return handler.AwaitWristband(next_basket(order, request.amount_minor))

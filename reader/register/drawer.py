@@ -32,8 +32,6 @@ class RegisterError(LocalError):
 
 
 class Drawer:
-    """The drawer of one device. Create it with :func:`load_drawer`."""
-
     def __init__(self, device: Device, state: RegisterState) -> None:
         self._device, self.state = device, state
 

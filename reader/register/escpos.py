@@ -54,7 +54,7 @@ def encode_drawer_kick() -> bytes:
 def transliterate(text: str) -> str:
     """Convert text to characters that the printer has, each taking one byte and one column.
 
-    >>> spelled("Bœuf à 5 €, Żywiec, 寿司")
+    >>> transliterate("Bœuf à 5 €, Żywiec, 寿司")
     'Boeuf à 5 €, Zywiec, ??'
     """
     return "".join(map(_letter, unicodedata.normalize("NFC", text)))

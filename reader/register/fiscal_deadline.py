@@ -45,8 +45,6 @@ _HOUR_MS: Final = 3_600_000
 
 
 class Urgency(IntEnum):
-    """Rows of the table above."""
-
     NONE = 0
     WARN = 1
     URGE = 2

@@ -30,7 +30,6 @@ class SalesQuota:
         self._usage = device.usage(Lane.MONEY)
 
     def order_obstacle(self) -> str | None:
-        """Return why no new order may begin, or None."""
         return USED_UP if self._usage.share >= QUOTA_STOP_SHARE else None
 
     def payment_obstacle(self) -> str | None:

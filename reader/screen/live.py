@@ -10,15 +10,8 @@ import trio
 
 from mesh.core.currency import Currency
 from mesh.messages import join
+from reader.display import panels
 from reader.display.panel_parts import Panel, ScreenState, Sound
-from reader.display.panels import (
-    decided_tap_id,
-    rejection_panel,
-    sound_for,
-    steady_panel,
-    transient_panel,
-    without_wristbands,
-)
 from reader.messages import NOT_CHARGED
 from reader.register.commands import RegisterReply
 from reader.tap.events import Amber, Balance, Screen, TapNotice
@@ -76,7 +69,9 @@ class LiveScreen:
             return  # A late "nothing to cancel" must not hide that the order was paid.
         if isinstance(screen, Amber) and screen.notice is TapNotice.STILL_ARMED:
             return  # The steady panel shows the armed order once the current result expires.
-        self._update(transient_panel(screen, self._currency()), sound_for(screen), decided_tap_id(screen))
+        self._update(
+            panels.transient_panel(screen, self._currency()), panels.sound_for(screen), panels.decided_tap_id(screen)
+        )
         self._balance = screen if isinstance(screen, Balance) else None
 
     def show_foreign_tag(self, reason: str) -> None:
@@ -84,7 +79,7 @@ class LiveScreen:
             self.show_rejection(join(". ", (reason, NOT_CHARGED)))
 
     def show_rejection(self, reason: str) -> None:
-        self._update(rejection_panel(reason), None, b"")
+        self._update(panels.rejection_panel(reason), None, b"")
 
     def show_reply(self, reply: RegisterReply) -> None:
         self._update((reply.panel, reply.seconds), None, b"")
@@ -117,9 +112,9 @@ class LiveScreen:
 
     def current(self) -> ScreenState:
         currency = self._currency()
-        steady = steady_panel(self._machine(), currency, self._sells(), self._obstacle())
+        steady = panels.steady_panel(self._machine(), currency, self._sells(), self._obstacle())
         if not self._takes_wristbands:
-            steady = without_wristbands(steady)
+            steady = panels.without_wristbands(steady)
         transient = self._transient
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         if transient is None or remaining_us <= 0:

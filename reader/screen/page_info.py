@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Final, TypeVar
 
 import trio
@@ -122,12 +123,7 @@ class PageInfo:
         """The last sales of this register, newest first."""
 
         def last(sales: Iterator[tuple[Entry, SaleBody]]) -> list[ReceiptSummary]:
-            found = []
-            for entry, sale in sales:
-                found.append(self._summarise(entry, sale))
-                if len(found) == RECEIPTS_SHOWN:
-                    break
-            return found
+            return [self._summarise(entry, sale) for entry, sale in islice(sales, RECEIPTS_SHOWN)]
 
         return await self._scan_sales(last)
 
@@ -148,7 +144,7 @@ class PageInfo:
 
         def count(sales: Iterator[tuple[Entry, SaleBody]]) -> tuple[int, ...]:
             sold = Counter[int]()
-            for _, (_, sale) in zip(range(RANKING_SALES), sales, strict=False):
+            for _, sale in islice(sales, RANKING_SALES):
                 sold.update({line.product: line.quantity for line in sale.order.lines if line.kind is LineKind.GOODS})
             return tuple(number for number, quantity in sold.most_common() if number and quantity > 0)
 

@@ -26,14 +26,8 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, CloseConnection, Event, Message, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason
 
+from mesh import limits
 from mesh.errors import LocalError
-from mesh.limits import (
-    SCREEN_COMMAND_BYTES_MAX,
-    SCREEN_REQUEST_S_MAX,
-    SCREEN_SEND_S_MAX,
-    SCREEN_UNAUTHENTICATED_MAX,
-    SCREEN_VIEWERS_MAX,
-)
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.system.files import read_private_file, write_new_file
@@ -157,7 +151,7 @@ class PageServer:
         """`info` is None for a closed reader. `tablets` is given if this page may pair and unpair them."""
         self._info, self._tablets = info, tablets
         self._live, self._submit, self._endpoint = live, submit, endpoint
-        self._unauthenticated = ConnectionLimit(SCREEN_UNAUTHENTICATED_MAX)
+        self._unauthenticated = ConnectionLimit(limits.SCREEN_UNAUTHENTICATED_MAX)
         self._viewers: deque[_Viewer] = deque()
         self._files = load_files(__package__, page_protocol.FILES) | load_files("mesh.web", STYLESHEET)
         catalogue = replace(self._files["/texts.js"], body=page_protocol.encode_catalogue(texts))
@@ -182,13 +176,11 @@ class PageServer:
                 pass  # Any local process can send garbage here, which is not worth reporting to staff.
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
-        async def respond(request: Request) -> Response | ProtocolSwitch:
-            return await self._respond(stream, request)
-
+        respond = partial(self._respond, stream)
         async with stream:
-            with self._unauthenticated.slot(SCREEN_REQUEST_S_MAX):
+            with self._unauthenticated.slot(limits.SCREEN_REQUEST_S_MAX):
                 run_websocket = await serve_connection(
-                    stream, respond, error_response, body_bytes_max=SCREEN_COMMAND_BYTES_MAX
+                    stream, respond, error_response, body_bytes_max=limits.SCREEN_COMMAND_BYTES_MAX
                 )
             if run_websocket is not None:
                 await run_websocket()
@@ -248,7 +240,7 @@ class PageServer:
     async def _serve_websocket(
         self, stream: trio.abc.Stream, socket: WSConnection, key: str, trailing_data: bytes
     ) -> None:
-        with trio.fail_after(SCREEN_REQUEST_S_MAX):
+        with trio.fail_after(limits.SCREEN_REQUEST_S_MAX):
             browser = await self._endpoint.admit(key)
             await stream.send_all(socket.send(AcceptConnection()))
             if browser is None:
@@ -263,7 +255,7 @@ class PageServer:
 
     @contextmanager
     def _registered(self, viewer: _Viewer) -> Iterator[None]:
-        if len(self._viewers) >= SCREEN_VIEWERS_MAX:
+        if len(self._viewers) >= limits.SCREEN_VIEWERS_MAX:
             self._viewers[0].close(ANOTHER_VIEWER)
         self._viewers.append(viewer)
         try:
@@ -303,7 +295,7 @@ class _Viewer:
         async with aclosing(live.follow(reports_paint=True)) as states:
             async for state in states:
                 self._awaited, self._received = state.number, trio.Event()
-                with trio.fail_after(SCREEN_SEND_S_MAX):
+                with trio.fail_after(limits.SCREEN_SEND_S_MAX):
                     await self._send(TextMessage(page_protocol.encode_state(state, self._translate)))
                     await self._received.wait()
 
@@ -318,7 +310,7 @@ class _Viewer:
         while True:
             for event in self._socket.events():
                 match event:
-                    case TextMessage(data=text) if len(message) + len(text) <= SCREEN_COMMAND_BYTES_MAX:
+                    case TextMessage(data=text) if len(message) + len(text) <= limits.SCREEN_COMMAND_BYTES_MAX:
                         message += text
                         if event.message_finished:
                             await self._on_message(message, live, submit)

@@ -66,7 +66,7 @@ class NoTerminal(LocalError):
 def large_digits(digits: str) -> list[str]:
     """An amount in five rows of blocks.
 
-    >>> print("\\n".join(large("7")))
+    >>> print("\\n".join(large_digits("7")))
     ██████
         ██
         ██

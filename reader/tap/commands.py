@@ -13,6 +13,7 @@ from reader.orders.order import CheckoutOrder
 from reader.orders.pricing import PricedOrder
 from reader.payments.handler import Pay
 from reader.tap import events
+from reader.tap.events import Cancel, CardCharged, CardNotCharged, InvalidCommand, NotServed, Served
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,20 +58,9 @@ class BankCardResult:
     request: int
 
 
-Command: TypeAlias = (
-    NewOrder
-    | VoidLastSale
-    | RefundOrder
-    | Barrier
-    | events.Cancel
-    | events.Served
-    | events.NotServed
-    | events.InvalidCommand
-    | Pay
-    | events.CardCharged
-    | events.CardNotCharged
-    | BankCardResult
-)
+_DirectEvent: TypeAlias = Cancel | Served | NotServed | InvalidCommand | Pay | CardCharged | CardNotCharged
+"""Commands that the tap loop passes to the machine unchanged."""
+Command: TypeAlias = NewOrder | VoidLastSale | RefundOrder | Barrier | BankCardResult | _DirectEvent
 
 
 class Display(Protocol):

@@ -15,7 +15,7 @@ from reader.payments.handler import Pay, PaymentNotice
 from reader.wristbands.authorisation import PresentedWristband, TapRefusal
 from reader.wristbands.statement import EMPTY_STATEMENT, MiniStatement
 
-# --- Events -----------------------------------------------------------------------------------------------------
+# --- Events ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ TerminalResult: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
 _Completion: TypeAlias = IntentDurable | SlotWritten | SlotRead | CommitDurable | AbortDurable | GreenShown
 Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | _Completion
 
-# --- Screens ----------------------------------------------------------------------------------------------------
+# --- Screens ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,18 +362,6 @@ class Show:
     screen: Screen
 
 
-Effect: TypeAlias = (
-    StoreIntent
-    | WriteSlot
-    | ReadBack
-    | CommitEntry
-    | AbortEntry
-    | DropIntent
-    | RequestOnlineCheck
-    | RecordSale
-    | SaveOrder
-    | AbortOrder
-    | RefundInLedger
-    | RequestCardPayment
-    | Show
-)
+_TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent | RequestOnlineCheck
+_OrderEffect: TypeAlias = RecordSale | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
+Effect: TypeAlias = _TapEffect | _OrderEffect | Show

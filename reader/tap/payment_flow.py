@@ -31,16 +31,7 @@ from reader.payments.handler import AwaitTerminal, AwaitWristband, Pay, PaymentC
 from reader.payments.table import HANDLERS
 from reader.tap import events, phases
 from reader.tap.events import Amber, SaveOrder, Show, TapNotice
-from reader.tap.phases import (
-    Aborting,
-    Armed,
-    AwaitingTerminal,
-    Committing,
-    ConfirmingCharge,
-    ConfirmingServed,
-    Idle,
-    Unfinished,
-)
+from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Unfinished
 from reader.tap.state import TapContext, TapState, Transition, abort, close_intent, notify, order_notice
 
 
@@ -48,7 +39,7 @@ def handle_payment_event(state: TapState, event: Pay | events.TerminalResult, co
     match state.phase:
         case AwaitingTerminal() | ConfirmingCharge():
             return wait_for_terminal(state) if isinstance(event, Pay) else _on_terminal_result(state, event, context)
-        case ConfirmingServed(intent=intent):
+        case phases.ConfirmingServed(intent=intent):
             return notify(state, TapNotice.ASK_SERVED, intent)
         case Unfinished(intent=intent):
             return notify(state, TapNotice.HOLD_AGAIN, intent)

@@ -129,20 +129,8 @@ class ConfirmingCharge:
     """The request's sequence number; 0 if it was made before a restart."""
 
 
-Phase: TypeAlias = (
-    Idle
-    | Armed
-    | IntentPending
-    | Writing
-    | ReadingBack
-    | Committing
-    | Acknowledging
-    | Aborting
-    | ConfirmingServed
-    | Unfinished
-    | AwaitingTerminal
-    | ConfirmingCharge
-)
+_TapInProgress: TypeAlias = IntentPending | Writing | ReadingBack | Committing | Acknowledging | Aborting
+Phase: TypeAlias = Idle | Armed | _TapInProgress | ConfirmingServed | Unfinished | AwaitingTerminal | ConfirmingCharge
 
 _CARD_RESULTS: Final = (events.CardCharged, events.CardNotCharged)
 

@@ -31,9 +31,8 @@ def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapCo
         state = replace(state, phase=phases.ConfirmingCharge(state.phase.basket, state.phase.request))
     if isinstance(state.phase, phases.AwaitingTerminal | phases.ConfirmingCharge):
         return payment_flow.wait_for_terminal(state)
-    if (reminder := payment_flow.remind_of_unseen_sale(state)) is not None and not isinstance(
-        event, events.OrderTimedOut
-    ):
+    reminder = payment_flow.remind_of_unseen_sale(state)
+    if reminder is not None and not isinstance(event, events.OrderTimedOut):
         return payment_flow.acknowledge_sale(state) if isinstance(event, events.Served) else reminder
     if state.partial is not None and isinstance(event, events.Arm | events.VoidLast | events.InvalidCommand):
         return notify(state, TapNotice.FINISH_FIRST, next_basket(state.partial.order))

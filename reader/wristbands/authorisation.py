@@ -151,9 +151,8 @@ def authorise(
         if isinstance(record, TapRefusal):
             return record
         record = _reset_limits_if_confirmed(record, presented, terms)
-        refusal = _check_till_caps(tap, record, presented, terms) or _check_offline_limits(
-            tap, record, presented, terms
-        )
+        refusal = _check_till_caps(tap, record, presented, terms)
+        refusal = refusal or _check_offline_limits(tap, record, presented, terms)
         if refusal is None:
             check_capacity(record, terms.currency)
         return refusal or record
@@ -227,11 +226,8 @@ def _check_readable(presented: PresentedWristband, terms: VenueTerms) -> TapRefu
 
 def _check_origin(record: WristbandRecord, card: bytes, terms: VenueTerms) -> TapRefusal | None:
     if record.event != terms.event:
-        return TapRefusal(
-            DeclineReason.WRONG_EVENT,
-            _("This wristband is from another event."),
-            _("This wristband is from another event."),
-        )
+        text = _("This wristband is from another event.")
+        return TapRefusal(DeclineReason.WRONG_EVENT, text, text)
     if record.card != card:
         return TapRefusal(
             DeclineReason.OTHER_CHIP,
