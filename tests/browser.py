@@ -1,4 +1,4 @@
-"""As much of a browser as the reader's page needs, and what no browser would send: HTTP and a WebSocket on trio."""
+"""Minimal HTTP and WebSocket clients on trio, which can also send requests that a browser would not."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from wsproto.events import AcceptConnection, CloseConnection, Event, RejectConne
 
 
 async def ask(port: int, method: str, target: str, headers: dict[str, str], body: bytes = b"") -> tuple[int, bytes]:
-    """One request on a connection of its own; (status, body)."""
+    """Send one request on a new connection and return (status, body)."""
     http = h11.Connection(h11.CLIENT)
     async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
         request = h11.Request(method=method, target=target, headers=list(headers.items()))
@@ -34,7 +34,7 @@ async def ask(port: int, method: str, target: str, headers: dict[str, str], body
 
 @dataclass
 class Socket:
-    """A WebSocket; `closed` is the close code once there is one, `refused` the status if it never opened."""
+    """A WebSocket client. `closed` is the close code, and `refused` the HTTP status of a rejected handshake."""
 
     stream: trio.SocketStream
     socket: WSConnection
@@ -70,7 +70,7 @@ class Socket:
             self.socket.receive_data(bytes(await self.stream.receive_some(4096)) or None)
 
     async def state(self) -> dict[str, Any]:
-        """The next state of the screen, taken."""
+        """Receive and acknowledge the next screen state."""
         text = ""
         while True:
             event = await self.next()
@@ -82,7 +82,7 @@ class Socket:
                 return state
 
     async def end(self) -> int | None:
-        """The code with which the reader ends it."""
+        """Wait for the reader to close the socket, and return the close code."""
         while self.closed is None:
             await self.next()
         return self.closed

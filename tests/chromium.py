@@ -1,8 +1,7 @@
-"""A real browser for tests and experiments: headless Chromium, told what to do over its own DevTools pipe.
+"""Headless Chromium for tests and experiments, controlled through its DevTools pipe.
 
-`--remote-debugging-pipe` takes JSON with a zero byte after each message on descriptor 3 and answers on 4, so that
-nothing listens anywhere and no driver is needed (docs/adr/0003-tests.md). The protocol:
-https://chromedevtools.github.io/devtools-protocol/
+`--remote-debugging-pipe` reads NUL-terminated JSON on descriptor 3 and responds on 4, so it needs no port or driver
+(docs/adr/0003-tests.md). Protocol: https://chromedevtools.github.io/devtools-protocol/
 """
 
 from __future__ import annotations
@@ -20,13 +19,12 @@ from types import TracebackType
 from typing import Any, Final, Self
 
 PATIENCE_S: Final = 60
-"""Only a browser that hangs is stopped by this."""
+"""Timeout that only detects hangs."""
 QUIET: Final = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--remote-debugging-pipe"),
 )
 _FIRST_FREE: Final = 10
-"""Descriptors of ours are moved above those that the browser expects."""
 
 
 class BrowserError(AssertionError):
@@ -34,23 +32,26 @@ class BrowserError(AssertionError):
 
 
 class Chromium:
-    """One browser with a directory of its own, from start to the end of the `with` block."""
+    """A browser process with its own profile, killed at the end of the `with` block."""
 
     def __init__(self, program: str, directory: Path, *options: str, inside: Sequence[str] = ()) -> None:
         """`program` is Chromium's path, `directory` its profile; `inside` is put before the command."""
         arguments = [*inside, program, *QUIET, f"--user-data-dir={directory}", *options]
         if os.geteuid() == 0:
-            arguments.append("--no-sandbox")  # It refuses to run as root with one.
+            arguments.append("--no-sandbox")  # The sandbox does not work as root.
         to_browser, self._write = _pipe()
         self._read, from_browser = _pipe()
-        nowhere = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
-        wiring = [(os.POSIX_SPAWN_DUP2, there, here) for there, here in ((nowhere, 0), (nowhere, 1), (nowhere, 2))]
+        devnull = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
+        wiring = [
+            (os.POSIX_SPAWN_DUP2, source, destination)
+            for source, destination in ((devnull, 0), (devnull, 1), (devnull, 2))
+        ]
         wiring += [(os.POSIX_SPAWN_DUP2, to_browser, 3), (os.POSIX_SPAWN_DUP2, from_browser, 4)]
         command = [*arguments, "about:blank"]
         self.pid = os.posix_spawnp(command[0], command, os.environ, file_actions=wiring, setpgroup=0)
-        for descriptor in (to_browser, from_browser, nowhere):
+        for descriptor in (to_browser, from_browser, devnull):
             os.close(descriptor)
-        self._numbers = 0
+        self._request_id = 0
         self._messages: queue.Queue[dict[str, Any] | None] = queue.Queue()
         self._reading = threading.Thread(target=self._read_all, daemon=True)
         self._reading.start()
@@ -68,25 +69,25 @@ class Chromium:
         os.close(self._read)
 
     def call(self, method: str, session: str | None = None, **parameters: object) -> dict[str, Any]:
-        """One command, to its result."""
-        self._numbers += 1
-        message = {"id": self._numbers, "method": method, "params": parameters}
+        """Send a DevTools command and return its result."""
+        self._request_id += 1
+        message = {"id": self._request_id, "method": method, "params": parameters}
         if session is not None:
             message["sessionId"] = session
         os.write(self._write, json.dumps(message).encode() + b"\0")
         while True:
-            answer = self._messages.get(timeout=PATIENCE_S)
-            if answer is None:
+            response = self._messages.get(timeout=PATIENCE_S)
+            if response is None:
                 raise BrowserError("the browser ended")
-            if answer.get("id") != self._numbers:
-                continue  # An event, which nobody waits for.
-            if "error" in answer:
-                raise BrowserError(f"{method}: {answer['error']}")
-            result: dict[str, Any] = answer["result"]
+            if response.get("id") != self._request_id:
+                continue  # Ignore events.
+            if "error" in response:
+                raise BrowserError(f"{method}: {response['error']}")
+            result: dict[str, Any] = response["result"]
             return result
 
     def open(self, address: str, width: int = 1280, height: int = 800) -> Page:
-        """A new tab of this size in CSS pixels, on its way to `address`."""
+        """Open a tab of this size in CSS pixels, and start loading `address`."""
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         page = Page(self, session)
@@ -110,34 +111,33 @@ class Page:
         self._browser, self._session = browser, session
 
     def call(self, method: str, **parameters: object) -> dict[str, Any]:
-        """One command of the protocol about this tab."""
         return self._browser.call(method, self._session, **parameters)
 
     def resize(self, width: int, height: int) -> None:
-        """Returns when the page is laid out in this size, in CSS pixels."""
+        """Set the viewport in CSS pixels and wait for the new layout."""
         self.size(width, height)
         self.until(f"innerWidth === {width} && innerHeight === {height}")
 
     def size(self, width: int, height: int) -> None:
-        """The same for a page that is still to come."""
+        """Set the viewport without waiting."""
         self.call(
             "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600
         )
 
     def run(self, script: str) -> Any:
-        """The value of a JavaScript expression; promises are waited for."""
-        answer = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
-        if "exceptionDetails" in answer:
-            raise BrowserError(f"{script}: {answer['exceptionDetails']}")
-        return answer["result"].get("value")
+        """Evaluate a JavaScript expression, awaiting it if it is a promise."""
+        response = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+        if "exceptionDetails" in response:
+            raise BrowserError(f"{script}: {response['exceptionDetails']}")
+        return response["result"].get("value")
 
     def until(self, condition: str) -> None:
-        """Wait until a JavaScript expression is true; while the page is still loading it is not."""
-        holds = f"(() => {{ try {{ return {condition} }} catch {{ return false }} }})"
-        looking = f"new Promise(done => {{ const look = () => {holds}() ? done() : setTimeout(look, 5); look(); }})"
+        """Wait until a JavaScript expression is true, retrying across page loads."""
+        predicate = f"(() => {{ try {{ return {condition} }} catch {{ return false }} }})"
+        poll = f"new Promise(done => {{ const look = () => {predicate}() ? done() : setTimeout(look, 5); look(); }})"
         while True:
             try:
-                self.run(looking)
+                self.run(poll)
             except BrowserError as error:
                 if "navigated" not in str(error) and "context" not in str(error):
                     raise
@@ -153,19 +153,18 @@ class Page:
         self.touch_at(*box)
 
     def touch_at(self, x: float, y: float) -> None:
-        """Touch the page there."""
         point = {"x": x, "y": y}
         for kind, points in (("touchStart", [point]), ("touchEnd", [])):
             self.call("Input.dispatchTouchEvent", type=kind, touchPoints=points)
 
     def picture(self, path: Path) -> None:
-        """What is seen now, as a PNG."""
-        self.call("Page.bringToFront")  # Nothing is painted in a tab that is behind another.
+        """Save a PNG screenshot."""
+        self.call("Page.bringToFront")  # Background tabs are not painted.
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot", format="png")["data"]))
 
 
 def _pipe() -> tuple[int, int]:
-    """(read, write), both above the descriptors that the browser is given."""
+    """Return a pipe's (read, write) descriptors, numbered above those that the browser inherits."""
     ends = os.pipe()
     moved = [fcntl.fcntl(end, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE) for end in ends]
     for end in ends:

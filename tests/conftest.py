@@ -1,4 +1,4 @@
-"""What every test may ask for: programs of the system, and how many examples a property is tried on."""
+"""Hypothesis profiles, test ordering and fixtures for system prerequisites."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from hypothesis import settings
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
-# Set by continuous integration: what the system lacks is then a failure, because there a skipped test is a lost proof.
+# Set in CI, where a missing prerequisite must fail the test instead of skipping it.
 SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
@@ -28,17 +28,17 @@ def pytest_sessionstart() -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Long tests first: a worker that began one at the end would go on alone while the others have nothing to do."""
+    """Run long tests first, to balance the workers."""
     items.sort(key=lambda item: item.get_closest_marker("long") is None)
 
 
 def pytest_collection_finish() -> None:
-    """Thousands of collected tests stay to the end: as in our programs, no collection looks through them again."""
+    """Exclude the collected tests, which live until exit, from garbage collection."""
     freeze_loaded_objects()
 
 
 def unless_system(*, has: bool, lacking: str) -> None:
-    """Go on if the system has what the test needs; otherwise skip, or fail in CI, saying what is `lacking`."""
+    """Skip the test, or fail it in CI, if a prerequisite is missing. `lacking` is the message."""
     if has:
         return
     if os.environ.get(SYSTEM_TESTS_REQUIRED):
@@ -48,7 +48,7 @@ def unless_system(*, has: bool, lacking: str) -> None:
 
 @pytest.fixture(scope="session")
 def require_program() -> Callable[[str], str]:
-    """Return `require_program(name) -> path`: the program's path, or the test skips (in CI: fails) naming it."""
+    """Return a function that finds a program's path, or skips the test (fails it in CI)."""
 
     def find(name: str) -> str:
         path = shutil.which(name)
@@ -61,7 +61,7 @@ def require_program() -> Callable[[str], str]:
 
 @pytest.fixture
 def require_system() -> Callable[[bool, str], None]:
-    """Return `require_system(has, lacking)`, for needs that are not a program: a right, a kernel feature."""
+    """Return `require_system(has, lacking)`, for prerequisites such as privileges and kernel features."""
 
     def check(has: bool, lacking: str) -> None:
         unless_system(has=has, lacking=lacking)

@@ -58,7 +58,7 @@ class Office:
             await rotate_bundle_key(self.directory)
 
     async def update(self, name):
-        """Load this office's starter into a stopped device."""
+        """Load this office's bootstrap bundle into a stopped device."""
         import_bootstrap(load_identity(self.path(name)), await build_bootstrap(self.directory))
 
     @asynccontextmanager

@@ -1,4 +1,4 @@
-"""A venue in memory: its authority, its devices, signed logs, and wristbands whose records are really sealed.
+"""In-memory venues, devices, logs and wristbands, with real signatures.
 
 The same names give the same keys, entries and ids in every run::
 
@@ -48,12 +48,12 @@ _LOWERING: Final = frozenset({Operation.SALE, Operation.PAYOUT})
 
 
 class Venue(issued.VenueAuthority):
-    """An authority and what it issued, for logs that tests write by hand."""
+    """A certificate authority for logs that tests construct directly."""
 
-    def revocation(self, device: EnrolledDevice, *cut: tuple[LogWriter, int], number: int = 1) -> bytes:
-        """The authority's statement about a device: what of these logs counts, each up to the entry at a seq."""
-        places = {log.log_id: Position(seq, log.ids[seq]) for log, seq in cut}
-        return self.revoke(device, places, number=number)
+    def revocation(self, device: EnrolledDevice, *cutoff: tuple[LogWriter, int], number: int = 1) -> bytes:
+        """Sign a revocation that keeps each given log valid up to the given seq."""
+        positions = {log.log_id: Position(seq, log.ids[seq]) for log, seq in cutoff}
+        return self.revoke(device, positions, number=number)
 
 
 class LogWriter:
@@ -104,42 +104,42 @@ class LogWriter:
         return entry
 
     def append_forged(self, kind: int, body: bytes) -> bytes:
-        """Append an entry whose signature does not verify; whoever signs after it vouches for it all the same."""
+        """Append an entry with an invalid signature. Later entries still link to its hash."""
         entry = self.append(kind, body)
         self.entries[-1] = entry[:-1] + bytes([entry[-1] ^ 1])
         self.ids[-1] = entry_id(self.entries[-1])
         return self.entries[-1]
 
     def abort(self, tap_id: bytes, written: bytes) -> bytes:
-        """Give up the intent that would have written this sealed record."""
+        """Abort the tap that would have written this record."""
         return self.append(Kind.ABORT, AbortBody(tap_id, record_hash(written)).encode())
 
     def fork(self, length: int | None = None) -> LogWriter:
-        """A copy of this log's first `length` entries whose owner can sign another continuation."""
+        """Return an independent writer that shares the first `length` entries."""
         other = copy(self)
         other.entries, other.ids = self.entries[:length], self.ids[:length]
         return other
 
     def runs(self, first_seq: int = 0, *, entries_max: int = BATCH_ENTRIES_MAX) -> list[tuple[bytes, int, bytes]]:
-        """Everything from `first_seq` on as (log id, count, blob), each within the bounds of a run."""
-        runs: list[tuple[bytes, int, bytes]] = []
-        piece: list[bytes] = []
+        """Split the entries from `first_seq` into (log id, count, blob) batches within the protocol's limits."""
+        batches: list[tuple[bytes, int, bytes]] = []
+        batch: list[bytes] = []
         for entry in self.entries[first_seq:]:
-            if piece and (len(piece) == entries_max or len(encode_batch([*piece, entry])) > BATCH_BYTES_MAX):
-                runs.append((self.log_id, len(piece), encode_batch(piece)))
-                piece = []
-            piece.append(entry)
-        if piece:
-            runs.append((self.log_id, len(piece), encode_batch(piece)))
-        return runs
+            if batch and (len(batch) == entries_max or len(encode_batch([*batch, entry])) > BATCH_BYTES_MAX):
+                batches.append((self.log_id, len(batch), encode_batch(batch)))
+                batch = []
+            batch.append(entry)
+        if batch:
+            batches.append((self.log_id, len(batch), encode_batch(batch)))
+        return batches
 
 
 class Wristband:
-    """A card as an attendee wears it: its one sealed record, and nothing that stops anybody from copying it."""
+    """A wristband reduced to its current record, `sealed`, which includes the signature or MAC."""
 
     def __init__(self, venue: issued.VenueAuthority, number: int, mac_key: bytes | None = None) -> None:
         self.mac_key = mac_key
-        """The event's, for a small chip, whose records are packed ones."""
+        """The event's MAC key, if this is a small chip with packed records."""
         self.card = derive_seed(venue.name, "card", number)[:8]
         self.event = venue.root.venue_id[:4]
         self.sealed = b""
@@ -154,7 +154,6 @@ class Wristband:
         return 0 if self.record is None else self.record.balance
 
     def clone(self) -> Wristband:
-        """A second chip with the same content."""
         self._copies += 1
         other = copy(self)
         other._copies = self._copies * 1000
@@ -170,12 +169,12 @@ class Wristband:
         return self.tap(log, Operation.SALE, amount_minor)
 
     def void(self, log: LogWriter, sale: TapBody, amount_minor: int | None = None) -> TapBody:
-        """Take back a sale, or a part of it."""
+        """Void all or part of a sale."""
         amount = sale.amount_minor if amount_minor is None else amount_minor
         return self.tap(log, Operation.VOID, amount, about=sale.tap_id)
 
     def reissue(self, log: LogWriter, old: Wristband, amount_minor: int) -> TapBody:
-        """Take over what another wristband had, from the record that it shows."""
+        """Transfer an amount from `old`, consuming its current record."""
         return self.tap(log, Operation.REISSUE, amount_minor, about=old.sealed[:RECORD_BYTES])
 
     def tap(
@@ -187,9 +186,9 @@ class Wristband:
         tap_id: bytes | None = None,
         about: bytes = b"",
     ) -> TapBody:
-        """Write the card's next record, commit the tap to `log`, and return what was signed.
+        """Write the next record, append the tap to `log` and return its body.
 
-        Nothing is checked: a bar may sell more than the card holds, so that tests can tell lies as well.
+        Nothing is validated, so tests can create invalid taps such as overdrafts.
         """
         body = self.propose(log.device, operation, amount_minor, tap_id=tap_id, about=about)
         log.append(Kind.TAP, body.encode())
@@ -205,7 +204,7 @@ class Wristband:
         tap_id: bytes | None = None,
         about: bytes = b"",
     ) -> TapBody:
-        """What a tap would sign; neither card nor log is changed (an intent)."""
+        """Build a tap's body without changing the wristband or a log."""
         before = self.record
         record = self._next(before, device, operation, amount_minor)
         sealed = seal(device, record) if self.mac_key is None else self._packed(record)
@@ -242,6 +241,6 @@ class Wristband:
 
 
 def seal(device: EnrolledDevice, record: WristbandRecord) -> bytes:
-    """The 106 bytes that go onto an ISO-DEP chip."""
+    """Return the signed 106-byte record of an ISO-DEP chip."""
     data = record.encode()
     return data + device.sign(Domain.CARD, data)

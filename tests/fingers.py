@@ -1,4 +1,4 @@
-"""A finger on the reader's page: buttons by the words that stand on them, and what the card shows."""
+"""A page object for the reader's touch screen."""
 
 from __future__ import annotations
 
@@ -19,25 +19,23 @@ _FIND: Final = """
     look();
   })
 """
-MEANT_MS: Final = 260
-"""A touch that comes sooner after the card changed was meant for what was there before, and does nothing."""
+TOUCH_GUARD_MS: Final = 260
+"""The page ignores touches for about this long after its panel changes."""
 
 
 class Fingers:
-    """Of somebody who works at this page."""
-
     def __init__(self, page: Page) -> None:
         self.page = page
 
     def touch(self, *buttons: str) -> None:
-        """One after the other, each once it is there and may be touched."""
+        """Touch the buttons with these labels in order, waiting until each is visible and enabled."""
         for words in buttons:
             self.page.touch_at(*self._find(words))
 
     def choose(self, words: str) -> None:
-        """A button on the card, by somebody who has read it."""
+        """Touch a panel button after the guard interval."""
         self._find(words)
-        self.page.run(f"new Promise((done) => setTimeout(done, {MEANT_MS}))")
+        self.page.run(f"new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS}))")
         self.touch(words)
 
     def _find(self, words: str) -> list[float]:
@@ -45,19 +43,18 @@ class Fingers:
         return found
 
     def type(self, digits: str) -> None:
-        """On the keypad."""
+        """Enter digits on the keypad."""
         for digit in digits:
             self.page.touch(f".keypad [data-key='{digit}']")
 
     def sees(self, light: str, word: str) -> None:
-        """Wait until the card says so."""
+        """Wait until the panel has this colour and headline."""
         shown = "document.querySelector('.guest .word span').textContent.toUpperCase()"
         self.page.until(f"document.querySelector('.faces').dataset.light === {light!r} && {shown} === {word!r}")
 
     def reads(self, words: str) -> None:
-        """Wait until this stands somewhere, to be seen."""
+        """Wait until this text is visible."""
         self.page.until(f"document.body.innerText.replaceAll('\\u00a0', ' ').includes({json.dumps(words)})")
 
     def text(self, selector: str) -> Any:
-        """What stands there."""
         return self.page.run(f"document.querySelector({selector!r}).textContent.replaceAll('\\u00a0', ' ')")

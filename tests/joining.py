@@ -1,4 +1,4 @@
-"""An office that takes devices in, in this process, and a wire to it that a test can listen on, cut, or stand in."""
+"""An in-process join server, with a recording proxy and an impostor server."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ PATIENCE_S: Final = 60
 READER: Final = frozenset({Role.READER})
 
 
-class Said(Output):
-    """What the office says, kept for the test."""
+class RecordedOutput(Output):
+    """Records the join server's events."""
 
     def __init__(self) -> None:
         super().__init__(as_json=True)
@@ -44,18 +44,18 @@ class Said(Output):
         self._changed = trio.Event()
 
     async def until(self, event: str) -> dict[str, Any]:
-        """The latest of these, once there is one."""
-        while not (found := [said for said in self.events if said["event"] == event]):
+        """Wait for an event of this name and return the latest one."""
+        while not (found := [fields for fields in self.events if fields["event"] == event]):
             await self._changed.wait()
         return found[-1]
 
 
 @dataclass
 class OpenOffice:
-    """An event on disk, its office open on loopback."""
+    """A venue directory whose join server listens on loopback."""
 
     venue: Path
-    said: Said
+    said: RecordedOutput
     port: int = 0
 
     @property
@@ -63,10 +63,10 @@ class OpenOffice:
         return Endpoint(LOOPBACK, self.port)
 
     def invite(self, *names: str, roles: frozenset[Role] = READER, zone: str | None = "north") -> list[JoinCode]:
-        places = [DeviceAssignment(name, roles, zone) for name in names]
-        invited = open_office(self.venue).invite(places, until_s=None, now_s=NOON_S, anew=False)
-        assert all(one.code is not None for one in invited)
-        return [one.code for one in invited if one.code is not None]
+        assignments = [DeviceAssignment(name, roles, zone) for name in names]
+        invited = open_office(self.venue).invite(assignments, until_s=None, now_s=NOON_S, anew=False)
+        assert all(invitation.code is not None for invitation in invited)
+        return [invitation.code for invitation in invited if invitation.code is not None]
 
     def certificates(self) -> list[str]:
         return [certificate.name for certificate in open_office(self.venue).authority.issued()]
@@ -85,20 +85,19 @@ async def make_event(directory: Path, name: str = "Riverside") -> Path:
 
 @asynccontextmanager
 async def open_for_joining(venue: Path) -> AsyncIterator[OpenOffice]:
-    """Open the office of an event until the block ends."""
-    said = Said()
-    office = OpenOffice(venue, said)
+    output = RecordedOutput()
+    office = OpenOffice(venue, output)
     options = JoinServerOptions(Endpoint(LOOPBACK, 0), mdns=False, interface=None, until_all_joined=False)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_join_server, venue, options, said)
-        office.port = (await said.until("ready"))["port"]
+        nursery.start_soon(run_join_server, venue, options, output)
+        office.port = (await output.until("ready"))["port"]
         yield office
         nursery.cancel_scope.cancel()
 
 
 @dataclass
-class Wire:
-    """A listener that passes bytes on to `target`. What passed is kept; after `limits` of a direction all is cut."""
+class Proxy:
+    """A recording TCP proxy to `target`, which disconnects after `up_max` or `down_max` bytes."""
 
     target: Endpoint
     port: int = 0
@@ -121,14 +120,14 @@ class Wire:
         self,
         source: trio.SocketStream,
         sink: trio.SocketStream,
-        kept: bytearray,
+        recorded: bytearray,
         bytes_max: int | None,
         scope: trio.CancelScope,
     ) -> None:
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             async for data in source:
-                room = len(data) if bytes_max is None else max(0, bytes_max - len(kept))
-                kept += data[:room]
+                room = len(data) if bytes_max is None else max(0, bytes_max - len(recorded))
+                recorded += data[:room]
                 if room:
                     await sink.send_all(data[:room])
                 if room < len(data):
@@ -137,9 +136,8 @@ class Wire:
 
 
 @asynccontextmanager
-async def wire_to(target: Endpoint, *, up_max: int | None = None, down_max: int | None = None) -> AsyncIterator[Wire]:
-    """A wire to an office, in this process."""
-    wire = Wire(target, up_max=up_max, down_max=down_max)
+async def wire_to(target: Endpoint, *, up_max: int | None = None, down_max: int | None = None) -> AsyncIterator[Proxy]:
+    wire = Proxy(target, up_max=up_max, down_max=down_max)
     async with trio.open_nursery() as nursery:
         (listener,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
         wire.port = listener.socket.getsockname()[1]
@@ -150,21 +148,21 @@ async def wire_to(target: Endpoint, *, up_max: int | None = None, down_max: int 
 
 @asynccontextmanager
 async def impostor(certificate: Path, key: Path) -> AsyncIterator[tuple[Endpoint, list[bytes]]]:
-    """Somebody with a certificate of their own who answers in the office's place; yields what devices told them."""
+    """Impersonate the office with another certificate. Yield the endpoint and the data received from devices."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
     context.set_alpn_protocols([APPLICATION_PROTOCOL])
-    told: list[bytes] = []
+    received: list[bytes] = []
 
     async def serve(stream: trio.SocketStream) -> None:
         secured = trio.SSLStream(stream, context, server_side=True)
         with suppress(trio.BrokenResourceError):
             await secured.do_handshake()
             while data := await secured.receive_some():
-                told.append(bytes(data))
+                received.append(bytes(data))
 
     async with trio.open_nursery() as nursery:
         (listener,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
         nursery.start_soon(trio.serve_listeners, serve, [listener])
-        yield Endpoint(LOOPBACK, listener.socket.getsockname()[1]), told
+        yield Endpoint(LOOPBACK, listener.socket.getsockname()[1]), received
         nursery.cancel_scope.cancel()

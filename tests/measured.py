@@ -1,4 +1,4 @@
-"""What a page does not show as it should: texts that are cut off, and buttons that are too small for a finger."""
+"""Layout checks for clipped text and undersized touch targets."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Final
 from tests.chromium import Page
 
 FINGER_PX: Final = 44
-"""Of a button's lesser side; WCAG 2.2, 2.5.5."""
+"""Minimum width and height of a button (WCAG 2.2, 2.5.5)."""
 _MEASURE: Final = Path(__file__).with_suffix(".js").read_text()
 
 
 def wrong(page: Page, scrolls: str = ".order, .sheet") -> list[str]:
-    """One line for each; what is inside `scrolls` may be cut, because a finger moves it."""
+    """Return a message for each layout problem. Content inside the `scrolls` selector may overflow."""
     found: list[str] = page.run(f"{_MEASURE.strip()}({json.dumps(scrolls)}, {FINGER_PX})")
     return found

@@ -1,4 +1,4 @@
-"""What a festival's bar sells: as many products as a test wants to see on a screen."""
+"""Sample price lists of any length."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from mesh.entries.catalogue import Product
 
 CUP: Final = 900
-"""The number of the cup, which is handed out against a deposit."""
+"""The product number of the deposit cup."""
 _MENU: Final = {
     "Beer": "Beer 0.4 550|Radler 0.4 550|Wheat beer 0.5 600|No alcohol 0.4 500|Dark beer 0.5 600|Pale ale 0.33 650|"
     "Cider 0.33 600|Beer 1.0 1150|Cola beer 0.4 550|Wheat no alcohol 0.5 600|Bottle to go 0.5 500|Tray of 8 4400",
@@ -34,18 +34,18 @@ _SORTS: Final = (
 OFTEN: Final = (1, 2, 3, 4, 13, 25, 27, 37, 38, 39, 49, 31)
 
 
-def products(many: int) -> tuple[Product, ...]:
-    """The first of them, of all categories where there are more than a dozen; and a cup."""
+def products(count: int) -> tuple[Product, ...]:
+    """Return `count` products and the deposit cup. Lists of fewer than twelve use the best sellers."""
     found = []
     for kind, text in _MENU.items():
         for line in text.split("|"):
             name, _, price = line.rpartition(" ")
             deposit = CUP if kind != "Food" and "ottle" not in name else 0
             found.append(Product(len(found) + 1, name, kind, int(price), 2000, 700, deposit, int(price) // 2))
-    while len(found) < many:
+    while len(found) < count:
         number = len(found) - 60
         kind, sort = _MORE[number // 30 % len(_MORE)], _SORTS[number % len(_SORTS)]
         found.append(Product(len(found) + 1, f"{sort} {number + 1}", kind, 300 + 50 * (number % 17), 2000))
-    if many < len(OFTEN):
+    if count < len(OFTEN):
         found = [found[number - 1] for number in OFTEN]
-    return (*found[:many], Product(CUP, "Cup", "", 200, 0))
+    return (*found[:count], Product(CUP, "Cup", "", 200, 0))

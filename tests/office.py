@@ -1,4 +1,4 @@
-"""A venue's office on disk, made from a test venue: what `tapmesh venue` commands work on."""
+"""Writes a test venue to disk in the layout that `tapmesh venue` expects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.factory import EnrolledDevice, Venue
 
 
 def write_office(venue: Venue, directory: Path, *devices: EnrolledDevice) -> EnrolledDevice:
-    """Lay out an authority whose register holds `devices`, and its manager; returns the manager."""
+    """Write an authority whose registry contains `devices`, and a manager device. Return the manager."""
     manager = venue.device("office", Role.MANAGER)
     manager.write_directory(directory / "manager")
     authority = directory / "authority"

@@ -1,7 +1,4 @@
-"""Makes the pictures of the register in docs/pictures again: python -m tests.pictures
-
-They are of the real page, with a reader that says what it would say at a bar.
-"""
+"""Regenerate the screenshots in docs/pictures from the real page and a stub reader: python -m tests.pictures"""
 
 from __future__ import annotations
 
@@ -17,18 +14,18 @@ from tests.fingers import Fingers
 from tests.menu import OFTEN, products
 from tests.still_page import still_page
 
-WHERE: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
+OUTPUT: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000
-SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
-TAKES: Final = ("cash", "card")
+CHOICES: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
+PAYMENT_METHODS: Final = ("cash", "card")
 SERVE: Final = "Serve 2 Beer 0.4, 1 Water 0.5, 1 Fries."
-PAID: Final = Panel(Light.GREEN, "PAID", "EUR 24.50", "EUR 14.50 on your wristband.", SERVE, SELLS)
+PAID: Final = Panel(Light.GREEN, "PAID", "EUR 24.50", "EUR 14.50 on your wristband.", SERVE, CHOICES)
 TO_PAY: Final = Panel(
     *(Light.PLAIN, "TO PAY", "EUR 24.50", "Hold your wristband to the reader.", SERVE.removeprefix("Serve ")),
-    (*TAKES, "part", Choice.CANCEL),
+    (*PAYMENT_METHODS, "part", Choice.CANCEL),
 )
-ASKS: Final = Panel(
-    *(Light.PLAIN, "BALANCE", "EUR 14.50", "This is on your wristband.", "Wristband 3f9a-77c2", SELLS),
+BALANCE: Final = Panel(
+    *(Light.PLAIN, "BALANCE", "EUR 14.50", "This is on your wristband.", "Wristband 3f9a-77c2", CHOICES),
     table=(
         ("22:31", "Forest bar", "−24.50", "14.50"),
         ("21:58", "Beach bar", "−9.00", "39.00"),
@@ -41,26 +38,28 @@ NEXT_ORDER: Final = ("Radler 0.4", "White spritzer 0.4", "White spritzer 0.4")
 PICTURES: Final = (
     ("register-paid.png", PAID, (1280, 800), "dark", NEXT_ORDER),
     ("register-to-pay.png", TO_PAY, (800, 480), "light", ()),
-    ("register-balance.png", ASKS, (800, 480), "dark", ()),
+    ("register-balance.png", BALANCE, (800, 480), "dark", ()),
 )
 
 
 def main() -> None:
     chromium = shutil.which("chromium")
     assert chromium is not None, "install Debian's chromium"
-    WHERE.mkdir(exist_ok=True)
+    OUTPUT.mkdir(exist_ok=True)
     with (
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as place,
         Chromium(chromium, Path(place) / "profile", "--autoplay-policy=no-user-gesture-required") as browser,
     ):
         for name, panel, size, theme, touched in PICTURES:
-            about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, TAKES, list="01" * 8)
+            about = RegisterInfo(
+                "Forest bar", 22 * 60 + 47, False, 41250, "", False, CHOICES, PAYMENT_METHODS, list="01" * 8
+            )
             with still_page(browser, products(60), about, size, {"theme": theme}, OFTEN) as still:
                 still.says(panel, 9)
                 Fingers(still.page).touch(*touched)
                 still.page.run("new Promise((done) => setTimeout(done, 400))")
-                still.page.picture(WHERE / name)
-            assert (WHERE / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
+                still.page.picture(OUTPUT / name)
+            assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
 
 
 if __name__ == "__main__":

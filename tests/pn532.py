@@ -1,7 +1,7 @@
-"""A PN532 as nfcpy's own driver sees it, so that the code for real readers runs without one: the host's commands only.
+"""A PN532 emulator for running nfcpy's real driver without hardware.
 
-After the PN532 user manual (NXP, UM0701-02, rev. 2): frames (6.2.1), and the answers that the driver asks for. Whatever
-is put onto the antenna is a function from a frame to the chip's answer, CRC left out.
+It implements the frames (section 6.2.1) and the host commands that the driver uses, following the PN532 user manual
+(NXP, UM0701-02, rev. 2). A chip is modelled as a function from a frame to its response, without CRC.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TYPE_2_SAK = 0x00
 
 @dataclass
 class OnAntenna:
-    """A chip in the field. `answer` returns None where it is silent."""
+    """A chip in the RF field. `answer` returns None for no response."""
 
     uid: bytes
     sak: int
@@ -29,7 +29,7 @@ class OnAntenna:
 
 @dataclass
 class Transport:
-    """What would be the USB or serial line; `commands` counts what the host asked, by command code."""
+    """A fake USB or serial transport. `commands` counts the host's commands by code."""
 
     TYPE = "USB"
     chip: OnAntenna | None = None
@@ -45,14 +45,14 @@ class Transport:
         extended = bytes(frame[3:5]) == b"\xff\xff"
         data = bytes(frame[8 if extended else 5 : -2])
         self.commands[data[1]] += 1
-        said = bytes([0xD5, data[1] + 1]) + self._answer(data[1], data[2:])
+        response = bytes([0xD5, data[1] + 1]) + self._answer(data[1], data[2:])
         head = b"\x00\x00\xff"
-        if len(said) < 256:
-            head += bytes([len(said), -len(said) & 0xFF])
+        if len(response) < 256:
+            head += bytes([len(response), -len(response) & 0xFF])
         else:
-            size = len(said).to_bytes(2, "big")
+            size = len(response).to_bytes(2, "big")
             head += b"\xff\xff" + size + bytes([-sum(size) & 0xFF])
-        self._answers += [ACK, head + said + bytes([-sum(said) & 0xFF, 0])]
+        self._answers += [ACK, head + response + bytes([-sum(response) & 0xFF, 0])]
 
     def read(self, timeout: int) -> bytearray:
         return bytearray(self._answers.popleft())
@@ -62,7 +62,7 @@ class Transport:
 
     def _answer(self, code: int, data: bytes) -> bytes:
         match code:
-            case 0x00:  # Diagnose: the line
+            case 0x00:  # Diagnose: communication line test
                 return data
             case 0x02:  # GetFirmwareVersion
                 return b"\x32\x01\x06\x07"
@@ -79,17 +79,17 @@ class Transport:
                 return b""
 
     def _through(self, data: bytes) -> bytes:
-        said = None if self.chip is None else self.chip.answer(data)
-        if said is None:
+        response = None if self.chip is None else self.chip.answer(data)
+        if response is None:
             return b"\x01"
-        # The driver has the CRC of Type 2 chips left on, because it would swallow their ACK of four bits.
-        with_crc = self.chip is not None and self.chip.sak == TYPE_2_SAK and len(said) > 1
-        return b"\x00" + (bytes(nfc.clf.device.Device.add_crc_a(bytearray(said))) if with_crc else said)
+        # The driver disables hardware CRC checks for Type 2 chips, because they would discard the 4-bit ACK.
+        with_crc = self.chip is not None and self.chip.sak == TYPE_2_SAK and len(response) > 1
+        return b"\x00" + (bytes(nfc.clf.device.Device.add_crc_a(bytearray(response))) if with_crc else response)
 
 
 def frontend(transport: Transport) -> nfc.clf.ContactlessFrontend:
-    """nfcpy's frontend with its driver for this device, as `ContactlessFrontend("usb")` makes it."""
-    made = nfc.clf.ContactlessFrontend()
+    """Build the equivalent of `ContactlessFrontend("usb")` on this transport."""
+    clf = nfc.clf.ContactlessFrontend()
     log = logging.getLogger("nfc.clf.pn532")
-    made.device = nfc.clf.pn532.Device(nfc.clf.pn532.Chipset(transport, log), log)
-    return made
+    clf.device = nfc.clf.pn532.Device(nfc.clf.pn532.Chipset(transport, log), log)
+    return clf

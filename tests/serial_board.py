@@ -1,6 +1,6 @@
-"""A PN532 board at the end of a serial line, in the place of pyserial's port.
+"""A fake pyserial port with a PN532 board attached.
 
-It hears only what comes at its own speed, and changes that with the host's next ACK after SetSerialBaudRate.
+The board ignores data at the wrong baud rate. It changes its rate on the host's ACK after SetSerialBaudRate.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ SPEEDS = (9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_2
 
 @dataclass
 class SerialBoard:
-    """`speed` is the board's, `baudrate` the host's, and the rest is what nfcpy uses of `serial.Serial`."""
+    """The part of `serial.Serial` that nfcpy uses. `speed` is the board's baud rate, and `baudrate` the host's."""
 
     speed: int = 115_200
     baudrate: int = 115_200
@@ -29,7 +29,7 @@ class SerialBoard:
     _to_host: bytes = b""
 
     def opened(self, port: str | None, baudrate: int, **options: object) -> SerialBoard:
-        """In the place of `serial.Serial(...)`."""
+        """Replace the `serial.Serial` constructor."""
         self.baudrate, self.is_open = baudrate, port is not None
         return self
 
@@ -47,13 +47,13 @@ class SerialBoard:
             self._to_host += self.board.read(0)
 
     def read(self, count: int) -> bytes:
-        """Nothing where a real port would wait until the time is over."""
-        said, self._to_host = self._to_host[:count], self._to_host[count:]
-        return said
+        """Return the buffered bytes immediately, instead of waiting for a timeout."""
+        data, self._to_host = self._to_host[:count], self._to_host[count:]
+        return data
 
     def close(self) -> None:
         self.is_open = False
 
     def __getattr__(self, name: str) -> Callable[[], None]:
-        """`flush` and its like: everything was sent already."""
+        """Make `flush` and similar methods no-ops."""
         return lambda: None

@@ -1,4 +1,4 @@
-"""A venue with a price list, bars that sell from it for cash, and an office that delivers: for tests of the stock."""
+"""Stock test helpers: a price list, registers with cash sales, and an office that records deliveries."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None
 
 
 def cash_sale(bar: str, number: int, goods: Mapping[int, int], about: bytes = b"") -> SaleBody:
-    """Products by number, and how many of each; less than nothing comes back."""
+    """Build a sale from quantities by product number. Negative quantities are refunds."""
     lines = tuple(
-        OrderLine(LineKind.GOODS, one, many, 100, 0, 0, None, 100 * many, None) for one, many in goods.items()
+        OrderLine(LineKind.GOODS, product, quantity, 100, 0, 0, None, 100 * quantity, None)
+        for product, quantity in goods.items()
     )
     paid = Tender(PaymentMethod.CASH, sum(line.gross_minor for line in lines), b"")
     return SaleBody(number, f"{bar} {number}".encode().ljust(16)[:16], Order(b"", 0, 0, 0, lines), (paid,), about)
@@ -45,7 +46,7 @@ class Register:
 
 
 class Office:
-    """Its manager's control log, with the price list in it."""
+    """A manager's control log that contains the price list."""
 
     def __init__(self, venue: Venue, name: str = "Office") -> None:
         self.log = LogWriter(venue.device(name, Role.MANAGER), Lane.CONTROL)
@@ -56,5 +57,5 @@ class Office:
 
 
 def offered(logs: Sequence[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:
-    """All of these logs, as gateways send them."""
-    return [OfferedBatch(*run) for log in logs for run in log.runs(entries_max=entries_max)]
+    """Split logs into batches, as a gateway uploads them."""
+    return [OfferedBatch(*batch) for log in logs for batch in log.runs(entries_max=entries_max)]

@@ -1,4 +1,4 @@
-"""`tapmesh reader`, which also says `{"event": "imported", ...}` for each module that it loads, when it does."""
+"""A `tapmesh reader` wrapper that prints `{"event": "imported", ...}` whenever a module is loaded."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ import os
 import sys
 
 
-def _tell(event: str, arguments: tuple[object, ...]) -> None:
+def _report_import(event: str, arguments: tuple[object, ...]) -> None:
     """An audit hook: CPython raises `import` where a module is not in `sys.modules` yet."""
     if event == "import":
         os.write(1, f"{json.dumps({'event': 'imported', 'module': arguments[0]})}\n".encode())
 
 
 def reader() -> None:
-    """For `tests.programs.Program`."""
-    sys.addaudithook(_tell)
-    from reader.cli import reader as really  # noqa: PLC0415 - what it loads is to be heard
+    """Entry point for `tests.programs.Program`."""
+    sys.addaudithook(_report_import)
+    from reader.cli import reader as command  # noqa: PLC0415 - must follow the audit hook
 
-    really()
+    command()

@@ -1,4 +1,4 @@
-"""A venue on disk for tests: a real authority and really enrolled devices, without a store."""
+"""Enrols test devices on disk with a real authority, without creating their stores."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Tests that can fail: apply each committed patch, wrong in a way that matters, and see a named test turn red.
+"""Mutation testing: apply each committed fault and check that one of its named tests fails.
 
 ::
 
     make mutants                       # all of them, two at a time
     make mutants ARGS='fork revoked'   # those whose name contains one of these words
 
-A mutant is a file of `tests/mutants`: why it matters, the tests that must notice, the scenario whose seeds find it or
-why none does (tools/simulated_mutants.py), and a patch::
+Each file in `tests/mutants` has a rationale, the tests that must kill it, the scenario that detects it or the reason
+why none can (tools/simulated_mutants.py), and a patch::
 
     Why: Two forks of equal height must show.
     Test: tests/unit/mesh/replication/test_node.py::test_fork_of_equal_height_shows_in_the_digest
@@ -16,10 +16,9 @@ why none does (tools/simulated_mutants.py), and a patch::
     +++ b/mesh/replication/frontier.py
     @@ ...
 
-Each is applied to a scratch copy of the tree and only its tests are run there. Before that all named tests must be
-green on a copy without any patch. A patch that does not apply, a mutant that survives, that hangs, or that only breaks
-an import is a failure. Nothing but this program's Python is needed: patches are applied here, line for line, wherever
-in the file their lines stand, as long as that is one place.
+All named tests must first pass on an unpatched copy of the tree. Each mutant is then tested in its own copy. The run
+fails if a mutant does not apply, survives, hangs or only breaks an import. Patches are applied without external tools:
+line numbers are ignored, and each hunk must match exactly once.
 """
 
 from __future__ import annotations
@@ -40,19 +39,19 @@ from typing import Final
 TREE: Final = Path(__file__).resolve().parent.parent
 MUTANTS: Final = TREE / "tests" / "mutants"
 JOBS: Final = 2
-ONE_MUTANT_S_MAX: Final = 240
+MUTANT_TIMEOUT_S: Final = 240
 COPIED: Final = ("mesh", "reader", "gateway", "tests", "tools", "pyproject.toml")
 _TESTS_FAILED: Final = 1
 """pytest's exit code for failed tests; others mean that nothing was tested."""
 
 
 class BadMutant(Exception):
-    """A mutant's file cannot be read, or its patch does not apply to this tree."""
+    """A mutant is malformed, or its patch does not apply."""
 
 
 @dataclass(frozen=True, slots=True)
 class Hunk:
-    """Lines to be found, and what stands there afterwards."""
+    """A text replacement in one file."""
 
     path: str
     before: str
@@ -61,26 +60,26 @@ class Hunk:
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One way to be wrong."""
+    """A deliberate fault and the tests that must detect it."""
 
     name: str
     why: str
     tests: tuple[str, ...]
     hunks: tuple[Hunk, ...]
     simulator: str
-    """By which scenario it is found; or "- " and why by none."""
+    """The scenario that detects the fault, or "- " and the reason why none can."""
 
 
 def read_mutant(path: Path) -> Mutant:
-    """Read one file, or raise :class:`BadMutant`."""
+    """Parse a mutant file, or raise :class:`BadMutant`."""
     head, _, patch = path.read_text(encoding="utf-8").partition("\n\n")
-    said = [line.partition(": ") for line in head.splitlines()]
-    why = [text for word, _, text in said if word == "Why"]
-    tests = tuple(text for word, _, text in said if word == "Test")
-    simulator = [text for word, _, text in said if word == "Simulator"]
+    headers = [line.partition(": ") for line in head.splitlines()]
+    why = [text for key, _, text in headers if key == "Why"]
+    tests = tuple(text for key, _, text in headers if key == "Test")
+    simulator = [text for key, _, text in headers if key == "Simulator"]
     hunks = tuple(_hunks(patch))
     known = len(why) + len(tests) + len(simulator)
-    if len(why) != 1 or len(simulator) != 1 or not tests or not hunks or known != len(said):
+    if len(why) != 1 or len(simulator) != 1 or not tests or not hunks or known != len(headers):
         raise BadMutant(
             f"{path.name}: a mutant has one line `Why:`, lines `Test:`, one line `Simulator:`, an empty line, and a "
             "patch"
@@ -104,100 +103,98 @@ def _hunks(patch: str) -> list[Hunk]:
 
 
 def apply(mutant: Mutant, tree: Path) -> None:
-    """Change the files of `tree`, or raise :class:`BadMutant`: then the patch has to be made again."""
+    """Patch `tree` in place. Raise :class:`BadMutant` if the patch is stale."""
     for hunk in mutant.hunks:
         path = tree / hunk.path
         content = path.read_text(encoding="utf-8") if path.is_file() else ""
-        found = content.count(hunk.before)
-        if found != 1 or hunk.before == hunk.after:
-            raise BadMutant(
-                f"{mutant.name}: its lines are {found} times in {hunk.path}; the code moved on, renew the patch"
-            )
+        matches = content.count(hunk.before)
+        if matches != 1 or hunk.before == hunk.after:
+            raise BadMutant(f"{mutant.name}: a hunk matches {matches} times in {hunk.path}; refresh the patch")
         path.write_text(content.replace(hunk.before, hunk.after), encoding="utf-8")
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    """What became of a mutant; `problem` is None where its tests turned red."""
+class MutantResult:
+    """The result of testing a mutant. `problem` is None if it was killed."""
 
     name: str
     seconds: float
     problem: str | None
 
 
-def copy_tree(to: Path) -> None:
-    """What the tests need, without environments, caches and history."""
+def copy_tree(destination: Path) -> None:
+    """Copy the source and tests, without caches and fuzz corpora."""
     for name in COPIED:
         source = TREE / name
         if source.is_dir():
-            shutil.copytree(source, to / name, ignore=shutil.ignore_patterns("__pycache__", "corpus"))
+            shutil.copytree(source, destination / name, ignore=shutil.ignore_patterns("__pycache__", "corpus"))
         else:
-            shutil.copy2(source, to / name)
+            shutil.copy2(source, destination / name)
 
 
 def run_tests(tree: Path, tests: Sequence[str], *options: str) -> subprocess.CompletedProcess[str]:
-    """pytest on the copy; its code comes before the installed one's on the path, also in processes that tests start."""
+    """Run pytest in `tree`, which shadows the installed package, also in subprocesses."""
     command = [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", *options, *tests]
     environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONDONTWRITEBYTECODE": "1"}
     return subprocess.run(
-        command, cwd=tree, env=environment, capture_output=True, text=True, timeout=ONE_MUTANT_S_MAX, check=False
+        command, cwd=tree, env=environment, capture_output=True, text=True, timeout=MUTANT_TIMEOUT_S, check=False
     )
 
 
-def judge(mutant: Mutant) -> Verdict:
+def run_mutant(mutant: Mutant) -> MutantResult:
     """Apply one mutant to a scratch copy and run its tests."""
-    begun = time.monotonic()
+    started = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         tree = Path(directory)
         copy_tree(tree)
         try:
             apply(mutant, tree)
-            done = run_tests(tree, mutant.tests, "-x")
+            process = run_tests(tree, mutant.tests, "-x")
         except BadMutant as error:
-            return Verdict(mutant.name, 0.0, str(error))
+            return MutantResult(mutant.name, 0.0, str(error))
         except subprocess.TimeoutExpired:
-            return Verdict(mutant.name, time.monotonic() - begun, "its tests did not come to an end")
+            return MutantResult(mutant.name, time.monotonic() - started, "its tests timed out")
     problem = None
-    if done.returncode == 0:
+    if process.returncode == 0:
         problem = f"SURVIVED. {mutant.why}"
-    elif done.returncode != _TESTS_FAILED or " failed" not in done.stdout:
-        problem = f"its tests did not run:\n{done.stdout[-2000:]}{done.stderr[-1000:]}"
-    return Verdict(mutant.name, time.monotonic() - begun, problem)
+    elif process.returncode != _TESTS_FAILED or " failed" not in process.stdout:
+        problem = f"its tests did not run:\n{process.stdout[-2000:]}{process.stderr[-1000:]}"
+    return MutantResult(mutant.name, time.monotonic() - started, problem)
 
 
-def unharmed(mutants: Sequence[Mutant]) -> str | None:
-    """All named tests on a copy without a patch: a test that is red anyway proves nothing."""
+def check_baseline(mutants: Sequence[Mutant]) -> str | None:
+    """Run all named tests on an unpatched copy. Return their output if they fail."""
     with tempfile.TemporaryDirectory() as directory:
         copy_tree(Path(directory))
         tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-        done = run_tests(Path(directory), tests)
-    return None if done.returncode == 0 else f"without any mutant:\n{done.stdout[-3000:]}{done.stderr[-1000:]}"
+        process = run_tests(Path(directory), tests)
+    return None if process.returncode == 0 else f"without any mutant:\n{process.stdout[-3000:]}{process.stderr[-1000:]}"
 
 
-def main(words: Sequence[str]) -> int:
+def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="make mutants ARGS=...", description=__doc__.partition("\n")[0])
     parser.add_argument("word", nargs="*", help="only mutants whose name contains one of these")
-    wanted = parser.parse_args(words).word
+    filters = parser.parse_args(arguments).word
     try:
         mutants = [read_mutant(path) for path in sorted(MUTANTS.glob("*.patch"))]
     except BadMutant as error:
         print(error, file=sys.stderr)
         return 1
-    mutants = [mutant for mutant in mutants if not wanted or any(word in mutant.name for word in wanted)]
-    problem = unharmed(mutants)
+    mutants = [mutant for mutant in mutants if not filters or any(word in mutant.name for word in filters)]
+    problem = check_baseline(mutants)
     if problem is not None:
         print(problem, file=sys.stderr)
         return 1
     problems = []
     with ThreadPoolExecutor(JOBS) as pool:
-        for verdict in pool.map(judge, mutants):
+        for result in pool.map(run_mutant, mutants):
             print(
-                f"{verdict.name:<48}{'red' if verdict.problem is None else 'NOT RED':<9}{verdict.seconds:5.1f} s",
+                f"{result.name:<48}{'killed' if result.problem is None else 'FAILED':<9}{result.seconds:5.1f} s",
                 flush=True,
             )
-            if verdict.problem is not None:
-                problems.append(f"{verdict.name}: {verdict.problem}")
-    print(f"{len(mutants) - len(problems)} of {len(mutants)} mutants turn a named test red")
+            if result.problem is not None:
+                problems.append(f"{result.name}: {result.problem}")
+    print(f"{len(mutants) - len(problems)} of {len(mutants)} mutants were killed by a named test")
     print("\n".join(problems), file=sys.stderr)
     return 1 if problems or not mutants else 0
 

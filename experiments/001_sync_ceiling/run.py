@@ -1,9 +1,9 @@
-"""Where does the time go when a node takes in everything another one holds? Prints JSON; see README.md.
+"""Profile the receive path of a full sync and print JSON. See README.md.
 
     python experiments/001_sync_ceiling/run.py [--entries 200000] [--rounds 5] > result.json
 
-Each stage of the receive path is run alone over the same runs, in one process, with nothing else going on; then the
-whole path is measured by `tapmesh bench sync`, in the same run. Microseconds an entry, medians of the rounds.
+Each stage is timed in isolation on the same batches. `tapmesh bench sync` then measures the whole path. Results are
+median microseconds per entry.
 """
 
 from __future__ import annotations
@@ -52,69 +52,69 @@ class Stopwatch:
         self.seconds[name] = self.seconds.get(name, 0.0) + time.perf_counter() - started
 
 
-def stages(frames: list[bytes], genesis: dict[bytes, Genesis], directory: Path) -> dict[str, float]:
-    """Every stage of the receive path over all frames, one after the other."""
+def time_stages(frames: list[bytes], genesis: dict[bytes, Genesis], directory: Path) -> dict[str, float]:
+    """Return the seconds that each receive stage takes for all frames."""
     watch = Stopwatch()
     view = WristbandsView()
     for log_id, first in genesis.items():
         view.open_log(log_id, first)
-    runs: list[EntryBatch] = []
+    batches: list[EntryBatch] = []
     for frame in frames:
         with watch.stage("frame: decode the message"):
             message = cast(BatchMessage, decode_message(frame))
         with watch.stage("entries: split the run"):
             entries = split_batch(message.count, message.blob)
         with watch.stage("entries: decode, types, canonical, hash, links"):
-            run = validate_batch(message.log_id, entries, message.blob)
+            batch = validate_batch(message.log_id, entries, message.blob)
         with watch.stage("signature of the last entry"):
-            verify_tip(run, genesis[run.log_id].certificate.log_key)
+            verify_tip(batch, genesis[batch.log_id].certificate.log_key)
         with watch.stage("view: decode taps, apply the rules, find conflicts"):
-            view.fold(run)
-        runs.append(run)
+            view.fold(batch)
+        batches.append(batch)
     with watch.stage("store: insert runs"):
-        _insert(runs, genesis, directory)
-    _inside_check_run(runs, watch)
-    _inside_fold(runs, watch)
+        _insert(batches, genesis, directory)
+    _time_validation_steps(batches, watch)
+    _time_tap_decoding(batches, watch)
     return watch.seconds
 
 
-def _inside_check_run(runs: list[EntryBatch], watch: Stopwatch) -> None:
-    for run in runs:
-        payloads = [entry[:-SIGNATURE_BYTES] for entry in run.entries]
+def _time_validation_steps(batches: list[EntryBatch], watch: Stopwatch) -> None:
+    for batch in batches:
+        payloads = [entry[:-SIGNATURE_BYTES] for entry in batch.entries]
         with watch.stage("  of which CBOR decode"):
             fields = decode_all_unchecked(payloads)
         with watch.stage("  of which types and ranges"):
-            for one in fields:
-                check_fields(one)
+            for entry_fields in fields:
+                check_fields(entry_fields)
         with watch.stage("  of which re-encode and compare"):
-            are_canonical(run.fields, payloads, PAYLOAD_HEADER)
+            are_canonical(batch.fields, payloads, PAYLOAD_HEADER)
         with watch.stage("  of which SHA-256 of the entry"):
-            for entry in run.entries:
+            for entry in batch.entries:
                 entry_id(entry)
 
 
-def _inside_fold(runs: list[EntryBatch], watch: Stopwatch) -> None:
-    for run in runs:
-        bodies = [fields[6] for fields in run.fields if fields[5] == Kind.TAP]
+def _time_tap_decoding(batches: list[EntryBatch], watch: Stopwatch) -> None:
+    for batch in batches:
+        bodies = [fields[6] for fields in batch.fields if fields[5] == Kind.TAP]
         with watch.stage("  of which decode and re-encode the taps' bodies"):
             decode_taps(bodies)
 
 
-def _insert(runs: list[EntryBatch], genesis: dict[bytes, Genesis], directory: Path) -> None:
+def _insert(batches: list[EntryBatch], genesis: dict[bytes, Genesis], directory: Path) -> None:
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
         store = BatchStore(Path(scratch) / "alone.db", Durability.PROCESS)
-        for at in range(0, len(runs), 20):
+        for offset in range(0, len(batches), 20):
             with store.transaction():
-                for run in runs[at : at + 20]:
-                    if run.first_seq == 0:
-                        store.add_log(run.log_id, genesis[run.log_id].entry)
-                        store.add_branch(run.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                    store.append_batch(run, 0, verified=False)
+                for batch in batches[offset : offset + 20]:
+                    if batch.first_seq == 0:
+                        store.add_log(batch.log_id, genesis[batch.log_id].entry)
+                        store.add_branch(batch.log_id, 0, 0, NO_PREV, parent=None, attached=True)
+                    store.append_batch(batch, 0, verified=False)
         store.close()
 
 
 def tls_seconds(data: bytes, sender: Path, receiver: Path) -> float:
-    """Decrypting alone: records through memory, no socket and no event loop."""
+    """Time TLS decryption in memory, without sockets or an event loop."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = server_context(load_identity(sender)).wrap_bio(outgoing, incoming, server_side=True)
     client = client_context(load_identity(receiver)).wrap_bio(incoming, outgoing)
@@ -125,8 +125,8 @@ def tls_seconds(data: bytes, sender: Path, receiver: Path) -> float:
             except ssl.SSLWantReadError:
                 continue
     elapsed = 0.0
-    for at in range(0, len(data), TLS_RECORD_BYTES):
-        server.write(data[at : at + TLS_RECORD_BYTES])
+    for offset in range(0, len(data), TLS_RECORD_BYTES):
+        server.write(data[offset : offset + TLS_RECORD_BYTES])
         started = time.perf_counter()
         client.read(TLS_RECORD_BYTES)
         elapsed += time.perf_counter() - started
@@ -134,39 +134,39 @@ def tls_seconds(data: bytes, sender: Path, receiver: Path) -> float:
 
 
 def load(directory: Path, root: VenueRoot) -> tuple[list[bytes], dict[bytes, Genesis]]:
-    """The frames that a sender would send, without their lengths, and each log's genesis."""
+    """Return the sender's frames without length prefixes, and each log's genesis."""
     store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
     frames: list[bytes] = []
     genesis: dict[bytes, Genesis] = {}
     for log in store.logs():
         genesis[log.log_id] = parse_genesis(log.genesis, root)
-        runs = store.runs(log.log_id)
-        frames += [encode_message(BatchMessage(log.log_id, len(run), encode_batch(run)))[4:] for run in runs]
+        batches = store.runs(log.log_id)
+        frames += [encode_message(BatchMessage(log.log_id, len(batch), encode_batch(batch)))[4:] for batch in batches]
     store.close()
     return frames, genesis
 
 
-def measure(scale: WorkloadSize, rounds: int, say: Callable[[str], None]) -> dict[str, object]:
-    """The whole result."""
-    taken: list[dict[str, float]] = []
+def measure(scale: WorkloadSize, rounds: int, report: Callable[[str], None]) -> dict[str, object]:
+    samples: list[dict[str, float]] = []
     with tempfile.TemporaryDirectory(prefix="tapmesh-ceiling-") as scratch:
         bench = BenchVenue(Path(scratch))
         sender, receiver = bench.device("sender"), bench.device("receiver")
         bench.fill(sender, scale, seed=1)
         frames, genesis = load(sender, bench.root)
         for number in range(rounds):
-            seconds = stages(frames, genesis, bench.directory)
+            seconds = time_stages(frames, genesis, bench.directory)
             seconds["TLS: decrypt records"] = tls_seconds(b"".join(frames), sender, receiver)
-            taken.append(seconds)
-            say(f"stages, round {number + 1} of {rounds}")
-    alone = {
-        name: round(statistics.median(seconds[name] for seconds in taken) / scale.entries * 1e6, 2) for name in taken[0]
+            samples.append(seconds)
+            report(f"stages, round {number + 1} of {rounds}")
+    isolated = {
+        name: round(statistics.median(seconds[name] for seconds in samples) / scale.entries * 1e6, 2)
+        for name in samples[0]
     }
-    bench_result = measure_sync(scale, rounds, 1, say)
+    bench_result = measure_sync(scale, rounds, 1, report)
     whole = 1e6 / bench_result["entries_per_s"]
-    summed = sum(cost for name, cost in alone.items() if not name.startswith("  "))
+    summed = sum(cost for name, cost in isolated.items() if not name.startswith("  "))
     return {
-        "us_per_entry_alone": alone,
+        "us_per_entry_alone": isolated,
         "us_per_entry_sum_of_stages": round(summed, 2),
         "us_per_entry_whole_path": round(whole, 2),
         "us_per_entry_left": round(whole - summed, 2),
@@ -178,10 +178,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--entries", type=int, default=200_000)
     parser.add_argument("--rounds", type=int, default=5)
-    chosen = parser.parse_args()
+    args = parser.parse_args()
     freeze_loaded_objects()
-    scale = WorkloadSize(chosen.entries, 50, chosen.entries * 2 // 5, 100)
-    result = measure(scale, chosen.rounds, lambda text: print(text, file=sys.stderr))
+    scale = WorkloadSize(args.entries, 50, args.entries * 2 // 5, 100)
+    result = measure(scale, args.rounds, lambda text: print(text, file=sys.stderr))
     print(json.dumps(result, indent=2))
 
 

@@ -1,6 +1,6 @@
-"""Every sweep of tests/crash, complete, as a table and as result.json: run.py [STORE ...].
+"""Run the exhaustive fault sweeps of tests/crash, print a table and update result.json: run.py [STORE ...].
 
-With names of stores only those are swept again, and the rows of the others stay as they are in result.json.
+If stores are named, only their rows are updated.
 """
 
 from __future__ import annotations
@@ -19,29 +19,29 @@ import apsw
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE.parents[1]))
 
-from mesh.core.kinds import Role  # noqa: E402 - the tree is on the path only now
+from mesh.core.kinds import Role  # noqa: E402 - needs the path set above
 from mesh.shell.identity.keys import load_identity  # noqa: E402
 from mesh.testing.disk import DiskVfs, Error, Fate, simulated_disk  # noqa: E402
 from tests.crash.ledger_lives import LedgerLives  # noqa: E402
 from tests.crash.own_lives import OwnLives  # noqa: E402
 from tests.crash.replica_lives import ReplicaLives  # noqa: E402
-from tests.crash.sweep import Liar, Lives, Tally, failures, power_cuts, power_cuts_in_recovery  # noqa: E402
+from tests.crash.sweep import DiskDefect, Lives, SweepResult, failures, power_cuts, power_cuts_in_recovery  # noqa: E402
 from tests.factory import Venue  # noqa: E402
 
 FATES = list(Fate)
 RESULT = HERE / "result.json"
 STORES = ["own.db", "replica.db", "settlement.db"]
-Make = Callable[[], Lives]
+StoreFactory = Callable[[], Lives]
 
 
-def sweeps(vfs: DiskVfs, directory: Path, wanted: Collection[str]) -> Iterator[tuple[str, str, Tally]]:
-    """Store, sweep, what it found."""
+def sweeps(vfs: DiskVfs, directory: Path, wanted: Collection[str]) -> Iterator[tuple[str, str, SweepResult]]:
+    """Yield (store, sweep name, result), including negative controls for own.db."""
     identity = load_identity(Venue().device("bar A", Role.READER).write_directory(directory / "bar-a"))
 
-    def own(*pragmas: str) -> Make:
+    def own(*pragmas: str) -> StoreFactory:
         return lambda: OwnLives(vfs, directory / "own.db", identity, pragmas=pragmas)
 
-    stores: dict[str, Make] = {
+    stores: dict[str, StoreFactory] = {
         "own.db": own(),
         "replica.db": lambda: ReplicaLives(vfs, directory / "replica.db"),
         "settlement.db": lambda: LedgerLives(vfs, directory / "settlement.db"),
@@ -58,12 +58,10 @@ def sweeps(vfs: DiskVfs, directory: Path, wanted: Collection[str]) -> Iterator[t
                 yield store, name, failures(make, error, lasts=lasts, reads=True)
     if "own.db" not in wanted:
         return
-    if "own.db" not in wanted:
-        return
     for fate in FATES:
         yield "own.db", f"CONTROL synchronous=OFF, {fate.value}", power_cuts(own("PRAGMA synchronous=OFF"), [fate])
-        yield "own.db", f"CONTROL sync lies, {fate.value}", power_cuts(own(), [fate], liar=Liar(sync=True))
-    yield "own.db", "CONTROL without psow=0, flash", power_cuts(own(), [Fate.FLASH], liar=Liar(powersafe=True))
+        yield "own.db", f"CONTROL sync lies, {fate.value}", power_cuts(own(), [fate], liar=DiskDefect(sync=True))
+    yield "own.db", "CONTROL without psow=0, flash", power_cuts(own(), [Fate.FLASH], liar=DiskDefect(powersafe=True))
     normal = power_cuts(own("PRAGMA synchronous=NORMAL"), [Fate.DROPPED])
     yield "own.db", "CONTROL synchronous=NORMAL, dropped", normal
 
@@ -90,11 +88,11 @@ def main() -> None:
     if RESULT.exists():
         rows += [row for row in json.loads(RESULT.read_text("utf-8"))["sweeps"] if row["store"] not in wanted]
     rows.sort(key=lambda row: STORES.index(row["store"]))
-    promised = [row for row in rows if not row["sweep"].startswith("CONTROL")]
+    production = [row for row in rows if not row["sweep"].startswith("CONTROL")]
     result = {
         "python": platform.python_version(),
         "sqlite": apsw.sqlite_lib_version(),
-        **{total: sum(row[total] for row in promised) for total in ("cuts", "lives", "broken")},
+        **{total: sum(row[total] for row in production) for total in ("cuts", "lives", "broken")},
         "sweeps": rows,
     }
     RESULT.write_text(json.dumps(result, indent=1) + "\n", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The fuzzing run whose figures are in result.json: `python experiments/003_fuzz/run.py`, about half an hour."""
+"""Fuzz ten million inputs and write result.json. Takes about half an hour."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Appends a second, alone and under each attack, side by side in one run; prints JSON. See README.md."""
+"""Compare a node's append rate with and without each attack, and print JSON. See README.md."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ WARM_UP_S: Final = 1.0
 MEASURED_S: Final = 1.0
 TURNS: Final = 20
 TURN_S: Final = 0.4
-"""An attack is stopped and let go on again this often: a shared disk does not change its mind that fast."""
+"""The attack is paused and resumed at this interval, so that both samples see similar load on a shared disk."""
 LINKS: Final = 16
 BODY: Final = AbortBody(bytes(16), bytes(32)).encode()
 Stream = trio.SSLStream[trio.SocketStream]
@@ -48,7 +48,7 @@ Stream = trio.SSLStream[trio.SocketStream]
 
 
 class Attacker:
-    """Enrolled devices that turned, and one of another event."""
+    """Malicious clients, with certificates of this venue or another one."""
 
     def __init__(self, port: int, directory: Path) -> None:
         self.port = port
@@ -60,22 +60,22 @@ class Attacker:
         path = self.directory / f"{name}-{secrets.token_hex(4)}"
         venue = Venue("Last year") if name == "stranger" else self.venue
         while len(path.parts) and not path.exists():
-            made: EnrolledDevice = venue.device(f"{name} {secrets.token_hex(4)}", Role.READER)
-            made.write_directory(path)
+            enrolled: EnrolledDevice = venue.device(f"{name} {secrets.token_hex(4)}", Role.READER)
+            enrolled.write_directory(path)
         return path
 
-    async def link(self, device: Path, *, mind: bool = True) -> Stream:
+    async def link(self, device: Path, *, verify_server: bool = True) -> Stream:
         context = client_context(load_identity(device))
-        if not mind:
+        if not verify_server:
             context.verify_mode = 0  # type: ignore[assignment]
         return trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", self.port), context)
 
-    async def again_and_again(self, data: bytes, name: str = "mallory") -> None:
-        """A link, some bytes, until the victim ends it; the next one."""
+    async def send_repeatedly(self, data: bytes, name: str = "mallory") -> None:
+        """Repeatedly connect, send `data` and wait up to a second for the victim to disconnect."""
         device = self.device(name)
         while True:
             with suppress(trio.BrokenResourceError, trio.ClosedResourceError, OSError):
-                stream = await self.link(device, mind=name == "mallory")
+                stream = await self.link(device, verify_server=name == "mallory")
                 with trio.move_on_after(1):
                     await stream.send_all(data)
                     while await stream.receive_some(65_536):
@@ -83,7 +83,7 @@ class Attacker:
                 await trio.aclose_forcefully(stream)
 
     async def slow_loris(self) -> None:
-        async def one() -> None:
+        async def trickle() -> None:
             stream = await self.link(self.device("mallory"))
             await stream.send_all(self.hello + FRAME_BYTES_MAX.to_bytes(4, "big"))
             while True:
@@ -92,7 +92,7 @@ class Attacker:
 
         async with trio.open_nursery() as nursery:
             for _ in range(LINKS):
-                nursery.start_soon(one)
+                nursery.start_soon(trickle)
 
     async def half_handshakes(self) -> None:
         waiting: list[trio.SocketStream] = []
@@ -113,17 +113,17 @@ def attacks(attacker: Attacker) -> dict[str, Callable[[], Awaitable[None]]]:
     want = encode_message(Want(secrets.token_bytes(16), Position(1, bytes(32)), ()))
     names = [secrets.token_bytes(48) for _ in range(ANNOUNCE_LOGS_PER_FRAME_MAX)]
     made_up = encode_message(Announce(tuple((name[:16], Position(7, name[16:])) for name in names)))
-    again = attacker.again_and_again
+    repeat = attacker.send_repeatedly
     return {
         "busy neighbour": attacker.burn,
         "slow loris": attacker.slow_loris,
-        "giant frames": partial(again, attacker.hello + b"\xff\xff\xff\xff"),
-        "hello again": partial(again, attacker.hello * 2),
-        "garbage": partial(again, secrets.token_bytes(4096)),
-        "want storm": partial(again, attacker.hello + want * WANTS_IN_FLIGHT_PER_LINK_MAX),
-        "made-up logs": partial(again, attacker.hello + made_up * 8),
+        "giant frames": partial(repeat, attacker.hello + b"\xff\xff\xff\xff"),
+        "hello again": partial(repeat, attacker.hello * 2),
+        "garbage": partial(repeat, secrets.token_bytes(4096)),
+        "want storm": partial(repeat, attacker.hello + want * WANTS_IN_FLIGHT_PER_LINK_MAX),
+        "made-up logs": partial(repeat, attacker.hello + made_up * 8),
         "half handshakes": attacker.half_handshakes,
-        "wrong venue": partial(again, attacker.hello, "stranger"),
+        "wrong venue": partial(repeat, attacker.hello, "stranger"),
     }
 
 
@@ -135,42 +135,42 @@ def resident_mib() -> float:
     return pages * os.sysconf("SC_PAGE_SIZE") / 1024**2
 
 
-async def appended_in(victim: Device, seconds: float) -> float:
-    """How many entries a second the victim signs and has on its disk."""
-    begun, count = time.perf_counter(), 0
-    while time.perf_counter() - begun < seconds:
+async def measure_append_rate(victim: Device, seconds: float) -> float:
+    """Return the number of entries signed and committed per second."""
+    started, count = time.perf_counter(), 0
+    while time.perf_counter() - started < seconds:
         await victim.append(Lane.MONEY, Kind.ABORT, BODY)
         count += 1
-    return count / (time.perf_counter() - begun)
+    return count / (time.perf_counter() - started)
 
 
-async def under(name: str, victim: Device, port: int, directory: Path) -> dict[str, object]:
-    """Appends in turns: the attacker's process stopped by a signal, and going on."""
-    grown = resident_mib()
+async def measure_attack(name: str, victim: Device, port: int, directory: Path) -> dict[str, object]:
+    """Measure the append rate while alternately pausing and resuming the attacker's process."""
+    initial_mib = resident_mib()
     command = [sys.executable, __file__, name, str(port), str(directory)]
     process = await trio.lowlevel.open_process(command, stderr=subprocess.DEVNULL)
     try:
         await trio.sleep(WARM_UP_S)
-        begun, cpu = time.perf_counter(), time.process_time()
+        started, cpu = time.perf_counter(), time.process_time()
         await trio.sleep(MEASURED_S)
-        spent = (time.process_time() - cpu) / (time.perf_counter() - begun)
+        cpu_share = (time.process_time() - cpu) / (time.perf_counter() - started)
         alone, attacked = [], []
         for _ in range(TURNS):
             process.send_signal(signal.SIGSTOP)
-            alone.append(await appended_in(victim, TURN_S))
+            alone.append(await measure_append_rate(victim, TURN_S))
             process.send_signal(signal.SIGCONT)
-            attacked.append(await appended_in(victim, TURN_S))
+            attacked.append(await measure_append_rate(victim, TURN_S))
     finally:
         process.kill()
         await process.wait()
-    shares = [one / other for one, other in zip(attacked, alone, strict=True)]
+    ratios = [rate / baseline for rate, baseline in zip(attacked, alone, strict=True)]
     return {
         "appends_per_s_alone": round(statistics.median(alone)),
         "appends_per_s": round(statistics.median(attacked)),
-        "of_alone": round(statistics.median(shares), 2),
-        "of_alone_quartiles": [round(share, 2) for share in statistics.quantiles(shares, n=4)[::2]],
-        "processor_s_per_s": round(spent, 3),
-        "grew_mib": round(resident_mib() - grown, 1),
+        "of_alone": round(statistics.median(ratios), 2),
+        "of_alone_quartiles": [round(share, 2) for share in statistics.quantiles(ratios, n=4)[::2]],
+        "processor_s_per_s": round(cpu_share, 3),
+        "grew_mib": round(resident_mib() - initial_mib, 1),
     }
 
 
@@ -180,8 +180,10 @@ async def measure(directory: Path) -> dict[str, object]:
         freeze_loaded_objects()
         network = Network(victim, NetworkSettings(Endpoint("127.0.0.1", 0), mdns=False))
         port = await nursery.start(network.run)
-        await appended_in(victim, MEASURED_S)
-        found = {name: await under(name, victim, port, directory) for name in attacks(Attacker(0, directory))}
+        await measure_append_rate(victim, MEASURED_S)
+        results = {
+            name: await measure_attack(name, victim, port, directory) for name in attacks(Attacker(0, directory))
+        }
         refused = network.refused
         nursery.cancel_scope.cancel()
     return {
@@ -189,7 +191,7 @@ async def measure(directory: Path) -> dict[str, object]:
         "load_at_the_end": os.getloadavg()[0],
         "turns": TURNS,
         "refused_connections": refused,
-        "attacks": found,
+        "attacks": results,
     }
 
 

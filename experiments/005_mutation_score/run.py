@@ -1,4 +1,4 @@
-"""Mutate `mesh/core` and `mesh/views` with mutmut, module by module, and print what survived as JSON. See README.md."""
+"""Run mutmut on modules of the pure packages, and print scores and survivors as JSON. See README.md."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from pathlib import Path
 from typing import Final
 
 TREE: Final = Path(__file__).resolve().parents[2]
-COPIED: Final = ("mesh", "reader", "gateway", "tests", "tools")
+COPIED: Final = ("mesh", "reader", "gateway", "tests", "tools", "experiments", "docs", "deploy")
 ADDRESS_SPACE_BYTES_MAX: Final = 4 * 1024**3
-"""A mutant that allocates without end is killed by this, and not by the machine."""
+"""Stops a mutant's runaway allocation before it exhausts the machine."""
 IMPURE: Final = re.compile(r"^(from (mesh\.shell|gateway|tools)|import (trio|subprocess))", re.MULTILINE)
-NOT_ABOUT_CODE: Final = {f"test_{name}.py" for name in ("imports", "conftest", "requirements", "specs", "mutants")}
+PACKAGES: Final = ("core", "replication", "device", "entries", "spreadsheets", "views")
 CONFIGURATION: Final = """
 [tool.mutmut]
 source_paths = ["mesh"]
-only_mutate = ["mesh/core/*.py", "mesh/views/*.py"]
-also_copy = ["reader", "gateway", "tools"]
+only_mutate = {sources}
+also_copy = ["reader", "gateway", "tools", "experiments", "docs", "deploy"]
 do_not_mutate_patterns = ['^\\s*raise ', '^\\s*assert ', 'effects\\.append\\(Note\\(', '^\\s*problem = ']
 pytest_add_cli_args = ["-p", "no:cacheprovider", "--hypothesis-profile=mutation"]
 pytest_add_cli_args_test_selection = {tests}
@@ -38,14 +38,16 @@ PROFILE: Final = (
 
 
 def prepare(directory: Path) -> None:
-    """A copy of the tree that mutmut may write to."""
+    """Copy the tree to `directory` and configure mutmut there."""
     for name in COPIED:
         shutil.copytree(TREE / name, directory / name, ignore=shutil.ignore_patterns("__pycache__"))
-    unit = sorted((TREE / "tests" / "unit").glob("test_*.py"))
-    chosen = [path for path in unit if path.name not in NOT_ABOUT_CODE and not IMPURE.search(path.read_text())]
-    tests = [str(path.relative_to(TREE)) for path in chosen]
+    unit = sorted(path for package in PACKAGES for path in (TREE / "tests/unit/mesh" / package).rglob("test_*.py"))
+    pure = [path for path in unit if not IMPURE.search(path.read_text())]
+    tests = [str(path.relative_to(TREE)) for path in pure]
     tests += ["tests/property/test_cards.py", "tests/vectors/test_vectors.py"]
-    configuration = CONFIGURATION.format(tests=json.dumps(tests))
+    configuration = CONFIGURATION.format(
+        sources=json.dumps([f"mesh/{package}/*.py" for package in PACKAGES]), tests=json.dumps(tests)
+    )
     (directory / "pyproject.toml").write_text((TREE / "pyproject.toml").read_text() + configuration)
     conftest = directory / "tests" / "conftest.py"
     conftest.write_text(conftest.read_text().replace("settings.load_profile", PROFILE + "\nsettings.load_profile"))
@@ -57,21 +59,21 @@ def mutmut(directory: Path, *arguments: str) -> str:
 
 
 def scores(directory: Path) -> dict[str, object]:
-    """What every mutant came to that was tried so far."""
-    counted: dict[str, Counter[str]] = {}
+    """Summarise the results of all mutants tested so far."""
+    by_module: dict[str, Counter[str]] = {}
     survivors: dict[str, list[str]] = {}
     for line in mutmut(directory, "results", "--all", "true").splitlines():
         name, _, verdict = line.strip().partition(": ")
         if not name.startswith("mesh.") or verdict == "not checked":
             continue
-        module = ".".join(name.split(".")[:3])
-        counted.setdefault(module, Counter())[verdict] += 1
+        module = name.rpartition(".")[0]
+        by_module.setdefault(module, Counter())[verdict] += 1
         if verdict in {"survived", "no tests"}:
             diff = [text for text in mutmut(directory, "show", name).splitlines() if re.match(r"[-+] ", text)]
             survivors.setdefault(module, []).append(f"{name.rpartition('.')[2]} ({verdict}): " + " => ".join(diff))
-    modules = {module: {**counts, "killed_share": _share(counts)} for module, counts in sorted(counted.items())}
-    together = sum(counted.values(), Counter())
-    return {"together": {**together, "killed_share": _share(together)}, "modules": modules, "survivors": survivors}
+    modules = {module: {**counts, "killed_share": _share(counts)} for module, counts in sorted(by_module.items())}
+    total = sum(by_module.values(), Counter())
+    return {"together": {**total, "killed_share": _share(total)}, "modules": modules, "survivors": survivors}
 
 
 def _share(counts: Counter[str]) -> float:
@@ -89,7 +91,7 @@ def main() -> None:
         mutmut(directory, "run", "--max-children", "1", f"{module}.*")
     found = scores(directory)
     if not found["modules"]:
-        sys.exit("no mutant was tried: do the tests pass without one, and do the modules have these names?")
+        sys.exit("no mutant was tested: check the module names, and that the tests pass without mutation")
     print(json.dumps(found, indent=1, ensure_ascii=False))
 
 

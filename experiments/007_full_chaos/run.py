@@ -17,41 +17,41 @@ from mesh.testing.command.packaged import find_scenario
 from mesh.testing.sweep import available_cores, replay_command, sweep
 
 SEEDS: Final = range(1_001, 2_001)
-"""Others than those of `make test-full`."""
+"""Disjoint from the seeds of `make test-full`."""
 
 
 def main() -> None:
     at_once = int(sys.argv[1]) if len(sys.argv) > 1 else available_cores()
-    scenario, began = find_scenario("full-chaos"), time.perf_counter()
+    scenario, started = find_scenario("full-chaos"), time.perf_counter()
     fired: Counter[str] = Counter()
     failed: list[dict[str, object]] = []
-    played = 0
-    together: list[float] = []
+    completed = 0
+    convergence_s: list[float] = []
     totals: Counter[str] = Counter()
-    for one in sweep(scenario, SEEDS, at_once=at_once):
-        played += 1
-        if not one.holds:
-            failed.append({"seed": one.seed, "replay": replay_command("full-chaos", one.seed), "what": one.sentences()})
-            print(one.seed, one.sentences(), file=sys.stderr, flush=True)
-        if one.outcome is not None:
-            fired.update(one.outcome.fired)
-            totals.update(paid=one.outcome.paid, conflicts=one.outcome.conflicts, events=one.outcome.events)
-            totals.update(simulated_s=round(one.outcome.simulated_s))
-            together += [] if one.outcome.together_after_s is None else [one.outcome.together_after_s]
-        if played % 50 == 0:
+    for run in sweep(scenario, SEEDS, at_once=at_once):
+        completed += 1
+        if not run.holds:
+            failed.append({"seed": run.seed, "replay": replay_command("full-chaos", run.seed), "what": run.sentences()})
+            print(run.seed, run.sentences(), file=sys.stderr, flush=True)
+        if run.outcome is not None:
+            fired.update(run.outcome.fired)
+            totals.update(paid=run.outcome.paid, conflicts=run.outcome.conflicts, events=run.outcome.events)
+            totals.update(simulated_s=round(run.outcome.simulated_s))
+            convergence_s += [] if run.outcome.together_after_s is None else [run.outcome.together_after_s]
+        if completed % 50 == 0:
             print(
-                f"{played} seeds, {time.perf_counter() - began:.0f} s, {len(failed)} failed",
+                f"{completed} seeds, {time.perf_counter() - started:.0f} s, {len(failed)} failed",
                 file=sys.stderr,
                 flush=True,
             )
     result = {
         "seeds": f"{SEEDS.start} to {SEEDS.stop - 1}",
-        "played": played,
+        "played": completed,
         "failed": failed,
         "fired": dict(sorted(fired.items())),
         **totals,
-        "together_after_s": {"median": statistics.median(together), "most": max(together)},
-        "wall_s": round(time.perf_counter() - began),
+        "together_after_s": {"median": statistics.median(convergence_s), "most": max(convergence_s)},
+        "wall_s": round(time.perf_counter() - started),
         "processes": at_once,
         "machine": f"{platform.processor() or platform.machine()}, Python {platform.python_version()}",
     }

@@ -1,4 +1,4 @@
-"""How fast virtual time goes for 20 and for 300 nodes; prints JSON. See README.md."""
+"""Measure simulator speed with 20 and 300 nodes, and print JSON. See README.md."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TWENTY: Final = Scenario(
     zones=(ZoneConfig("north", readers=8, tills=1, gateways=1), ZoneConfig("south", readers=8, tills=1)),
     people=PeopleConfig(count=200, taps_per_s=1.0),
 )
-"""With the office 20 devices."""
+"""20 devices, including the office."""
 THREE_HUNDRED: Final = Scenario(
     name="three-hundred",
     zones=(
@@ -35,11 +35,11 @@ THREE_HUNDRED: Final = Scenario(
     ),
     people=PeopleConfig(count=3000, taps_per_s=4.0),
 )
-"""With the office 300 devices; four taps a second is a festival's mean."""
+"""300 devices, including the office. Four taps per second is a festival's average."""
 
 
 def measure(scenario: Scenario, simulated_s: float, seed: int) -> dict[str, float]:
-    """Simulated seconds for each second of wall clock, once everybody has met everybody."""
+    """Measure simulated seconds per wall-clock second, after the mesh has formed."""
     with World(replace(scenario, duration_s=WARM_UP_S + simulated_s), seed) as world:
         crowd = Crowd(world, scenario.people)
         world.people = crowd
@@ -47,17 +47,17 @@ def measure(scenario: Scenario, simulated_s: float, seed: int) -> dict[str, floa
         world.clock.at(5.0, crowd.start_orders)
         FaultInjector(world, crowd).schedule()
         world.clock.run_until(WARM_UP_S)
-        held = sum(device.accepted for device in world.devices.values())
-        events, began = world.clock.events_run, time.perf_counter()
+        accepted_before = sum(device.accepted for device in world.devices.values())
+        events, started = world.clock.events_run, time.perf_counter()
         world.clock.run_until(WARM_UP_S + simulated_s)
-        took = time.perf_counter() - began
-        arrived = sum(device.accepted for device in world.devices.values()) - held
+        elapsed = time.perf_counter() - started
+        arrived = sum(device.accepted for device in world.devices.values()) - accepted_before
         return {
             "devices": len(world.devices),
-            "simulated_s_per_s": round(simulated_s / took, 2),
-            "events_per_s": round((world.clock.events_run - events) / took),
-            "entries_arrived_per_s": round(arrived / took),
-            "us_per_arrived_entry": round(1e6 * took / max(1, arrived), 1),
+            "simulated_s_per_s": round(simulated_s / elapsed, 2),
+            "events_per_s": round((world.clock.events_run - events) / elapsed),
+            "entries_arrived_per_s": round(arrived / elapsed),
+            "us_per_arrived_entry": round(1e6 * elapsed / max(1, arrived), 1),
         }
 
 
@@ -68,7 +68,7 @@ def main() -> None:
     }
     for scenario, simulated_s in ((TWENTY, 300.0), (THREE_HUNDRED, 20.0)):
         rounds = [measure(scenario, simulated_s, seed) for seed in range(1, ROUNDS + 1)]
-        rates = [one["simulated_s_per_s"] for one in rounds]
+        rates = [sample["simulated_s_per_s"] for sample in rounds]
         result[scenario.name] = {"median_simulated_s_per_s": statistics.median(rates), "rounds": rounds}
     result["peak_mib"] = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
     print(json.dumps(result, indent=1))

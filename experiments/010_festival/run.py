@@ -1,4 +1,4 @@
-"""The whole festival from one seed: time, memory, and what came of it, as JSON. See README.md."""
+"""Simulate the festival scenario for one seed, and print time, memory and outcome as JSON. See README.md."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ SEED: Final = 1
 
 def main() -> None:
     scenario = parse_scenario(resources.files("mesh.testing").joinpath("scenarios/festival.toml").read_text())
-    began, told = time.perf_counter(), [0.0]
+    started, last_report = time.perf_counter(), [0.0]
 
     def progress(share: float, world: World) -> None:
-        if time.perf_counter() - told[0] > 30:
-            told[0] = time.perf_counter()
+        if time.perf_counter() - last_report[0] > 30:
+            last_report[0] = time.perf_counter()
             peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
             line = f"{share:6.1%}  day {world.clock.now / 86400:.2f}  {len(world.truth.paid)} paid  {peak} MiB"
-            print(f"{time.perf_counter() - began:7.0f} s  {line}", file=sys.stderr, flush=True)
+            print(f"{time.perf_counter() - started:7.0f} s  {line}", file=sys.stderr, flush=True)
 
     outcome = play(scenario, SEED, progress=progress)
-    took = time.perf_counter() - began
+    elapsed = time.perf_counter() - started
     result = asdict(outcome) | {
         "violations": [str(violation) for violation in outcome.violations],
-        "wall_s": round(took),
-        "simulated_s_per_s": round(outcome.simulated_s / took, 1),
+        "wall_s": round(elapsed),
+        "simulated_s_per_s": round(outcome.simulated_s / elapsed, 1),
         "peak_mib": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
         "machine": f"{platform.processor() or platform.machine()}, Python {platform.python_version()}",
     }

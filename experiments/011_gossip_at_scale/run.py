@@ -1,4 +1,4 @@
-"""How fast and how often entries travel among 300 readers on a bad network; prints JSON. See README.md."""
+"""Measure gossip latency and redundancy among 300 readers on a lossy network, and print JSON. See README.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,16 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
-from mesh.replication.messages import Announce, BatchMessage, Message, decode_message
+from mesh.replication.messages import (
+    Announce,
+    BatchMessage,
+    DurableAck,
+    Message,
+    Prune,
+    SummaryRequest,
+    TransferPlan,
+    decode_message,
+)
 from mesh.testing.scenario import CourierConfig, LinkQuality, PeopleConfig, Scenario, ZoneConfig
 from mesh.testing.venue_sim.attendee import CheckoutVisit
 from mesh.testing.venue_sim.device import SimDevice
@@ -27,41 +36,49 @@ from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 READERS: Final = 300
 TILLS_SHARE: Final = 0.3
 QUALITY: Final = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
-DOORS_S: Final = 95.0
+SALES_START_S: Final = 95.0
 WARM_UP_S: Final = 122.0
-"""From switching on: links have settled, and every reader's log has begun."""
-TWIN_PRICE: Final = 100
-LATE_S: Final = 5.0
-"""Entries of the last seconds may still be on their way."""
+"""Time after power-on by which the overlay is stable and every reader has opened its log."""
+CLONE_SALE_MINOR: Final = 100
+DRAIN_S: Final = 5.0
+"""Extra time for entries that are in flight when the measurement ends."""
+RESULT_KEYS: Final = {
+    BatchMessage: "RunMessage",
+    DurableAck: "Kept",
+    Prune: "Quiet",
+    SummaryRequest: "Tell",
+    TransferPlan: "Plan",
+}
+"""Keys of `bytes_by_message` that differ from the message's class name."""
 
 
-class Travels:
-    """When each entry was on its author's disk, and how long it took to each other device."""
+class PropagationRecorder:
+    """Records each entry's commit time and its propagation delay to every other device."""
 
     def __init__(self, world: World, since_s: float, until_s: float) -> None:
         self._world = world
         self._since, self._until = since_s, until_s
-        self.born: dict[bytes, float] = {}
+        self.sampled: dict[bytes, float] = {}
         self.written: dict[tuple[bytes, int], float] = {}
-        """By log and seq: when it was on its author's disk."""
+        """Commit times, by log id and seq."""
         self.delays: list[float] = []
         self.entry_bytes = 0
-        world.observers.append(self.took_in)
+        world.observers.append(self.on_batch)
 
-    def took_in(self, device: str, run: EntryBatch, is_own: bool) -> None:
+    def on_batch(self, device: str, batch: EntryBatch, is_own: bool) -> None:
         now = self._world.clock.now
         if is_own:
-            self.written |= {(run.log_id, run.first_seq + at): now for at in range(len(run.ids))}
+            self.written |= {(batch.log_id, batch.first_seq + offset): now for offset in range(len(batch.ids))}
             if self._since <= now < self._until:
-                self.born |= dict.fromkeys(run.ids, now)
+                self.sampled |= dict.fromkeys(batch.ids, now)
             return
         if self._since <= now < self._until:
-            self.entry_bytes += sum(map(len, run.entries))
-        self.delays += [now - self.born[identifier] for identifier in run.ids if identifier in self.born]
+            self.entry_bytes += sum(map(len, batch.entries))
+        self.delays += [now - self.sampled[identifier] for identifier in batch.ids if identifier in self.sampled]
 
 
 class Traffic:
-    """What is on the wires, by kind of message."""
+    """Counts transmitted bytes by message type."""
 
     def __init__(self, world: World) -> None:
         self.bytes: dict[str, int] = {}
@@ -77,7 +94,7 @@ class Traffic:
             data = data[size:]
 
     def _message(self, message: Message, size: int) -> None:
-        name = type(message).__name__
+        name = RESULT_KEYS.get(type(message), type(message).__name__)
         self.bytes[name] = self.bytes.get(name, 0) + size
         match message:
             case BatchMessage():
@@ -88,7 +105,7 @@ class Traffic:
                 pass
 
 
-def scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
+def build_scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
     tills = round(readers * TILLS_SHARE)
     zone = ZoneConfig("field", readers=readers - tills - 1, tills=tills)
     return Scenario(
@@ -107,17 +124,21 @@ def scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
     )
 
 
-class Twins:
-    """Now and then a wristband and its copy are held to two bars at one moment, before either can have heard."""
+class CloneInjector:
+    """Presents a wristband and its clone at two bars simultaneously, at random times."""
 
     def __init__(self, world: World, crowd: Crowd, count: int, since_s: float, until_s: float) -> None:
         self._world, self._crowd, self._random = world, crowd, world.make_rng("twins")
         for _ in range(count):
-            world.clock.at(self._random.uniform(since_s, until_s), self._meet)
+            world.clock.at(self._random.uniform(since_s, until_s), self._double_spend)
 
-    def _meet(self) -> None:
-        crowd, chance = self._crowd, self._random
-        able = [one for one in crowd.attendees if one.balance_minor > TWIN_PRICE and not one.is_busy]
+    def _double_spend(self) -> None:
+        crowd, rng = self._crowd, self._random
+        eligible = [
+            attendee
+            for attendee in crowd.attendees
+            if attendee.balance_minor > CLONE_SALE_MINOR and not attendee.is_busy
+        ]
         bars = [
             device
             for device in self._world.devices.values()
@@ -125,26 +146,26 @@ class Twins:
             and device.name not in crowd.visits
             and Role.TILL not in device.certificate.roles
         ]
-        if not able or len(bars) < 2:
-            self._world.clock.after(0.2, self._meet)
+        if not eligible or len(bars) < 2:
+            self._world.clock.after(0.2, self._double_spend)
             return
-        guest = chance.choice(able)
+        guest = rng.choice(eligible)
         guest.is_busy = guest.is_thief = True
-        copy = guest.band.clone()
+        clone = guest.band.clone()
         self._world.truth.cloned_wristbands.add(wristband_id_of(guest.band))
-        for bar, band in zip(chance.sample(bars, 2), (guest.band, copy), strict=True):
-            crowd.visits[bar.name] = CheckoutVisit(guest, bar, Operation.SALE, TWIN_PRICE)
-            self._hold(bar, band)
+        for bar, band in zip(rng.sample(bars, 2), (guest.band, clone), strict=True):
+            crowd.visits[bar.name] = CheckoutVisit(guest, bar, Operation.SALE, CLONE_SALE_MINOR)
+            self._tap(bar, band)
 
-    def _hold(self, bar: SimDevice, band: SimWristband) -> None:
-        clock, counter = self._world.clock, bar.checkout
-        assert counter is not None
-        counter.ring_up(Operation.SALE, TWIN_PRICE)
-        clock.after(0.1, lambda: counter.present(band))
-        clock.after(1.0, counter.remove_wristband)
-        clock.after(1.1, lambda: self._over(bar))
+    def _tap(self, bar: SimDevice, band: SimWristband) -> None:
+        clock, checkout = self._world.clock, bar.checkout
+        assert checkout is not None
+        checkout.ring_up(Operation.SALE, CLONE_SALE_MINOR)
+        clock.after(0.1, lambda: checkout.present(band))
+        clock.after(1.0, checkout.remove_wristband)
+        clock.after(1.1, lambda: self._end_visit(bar))
 
-    def _over(self, bar: SimDevice) -> None:
+    def _end_visit(self, bar: SimDevice) -> None:
         self._crowd.visits.pop(bar.name, None)
 
 
@@ -154,16 +175,16 @@ def percentile(values: list[float], share: float) -> float:
 
 
 def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: int) -> dict[str, object]:
-    played = scenario(readers, taps_per_s, seconds)
+    config = build_scenario(readers, taps_per_s, seconds)
     until = WARM_UP_S + seconds
-    with World(played, seed) as world:
-        crowd = Crowd(world, played.people)
+    with World(config, seed) as world:
+        crowd = Crowd(world, config.people)
         world.people = crowd
-        travels, traffic = Travels(world, WARM_UP_S, until), Traffic(world)
+        propagation, traffic = PropagationRecorder(world, WARM_UP_S, until), Traffic(world)
         world.switch_on()
-        world.clock.at(DOORS_S, crowd.start_orders)
-        Twins(world, crowd, clones, WARM_UP_S, until - 1.0)
-        began = time.perf_counter()
+        world.clock.at(SALES_START_S, crowd.start_orders)
+        CloneInjector(world, crowd, clones, WARM_UP_S, until - 1.0)
+        started = time.perf_counter()
         world.clock.run_until(WARM_UP_S)
         traffic.counting = True
         paid, stalls, network_bytes = len(world.truth.paid), world.network.stats.stalls, world.network.stats.bytes
@@ -171,13 +192,13 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
         traffic.counting = False
         paid, stalls = len(world.truth.paid) - paid, world.network.stats.stalls - stalls
         network_bytes = world.network.stats.bytes - network_bytes
-        accepted, entry_bytes = len(travels.delays), travels.entry_bytes
-        world.clock.run_until(until + LATE_S)
+        accepted, entry_bytes = len(propagation.delays), propagation.entry_bytes
+        world.clock.run_until(until + DRAIN_S)
         others = len(world.devices) - 1
         degrees = [len(device.process.links) for device in world.devices.values() if device.process is not None]
-        pairs = len(travels.born) * others
-        taken = sum(traffic.bytes.values())
-        surfaced = conflicts(world, travels)
+        pairs = len(propagation.sampled) * others
+        total_bytes = sum(traffic.bytes.values())
+        detection = measure_detection(world, propagation)
         return {
             "devices": len(world.devices),
             "links_per_device": {
@@ -186,44 +207,46 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
                 "most": max(degrees),
             },
             "paid_per_s": round(paid / seconds, 1),
-            "entries_born_per_s": round(len(travels.born) / seconds, 1),
+            "entries_born_per_s": round(len(propagation.sampled) / seconds, 1),
             "stalls_per_s": round(stalls / seconds),
             "delay_ms": {
-                "p50": percentile(travels.delays, 0.5),
-                "p90": percentile(travels.delays, 0.9),
-                "p99": percentile(travels.delays, 0.99),
-                "p99_9": percentile(travels.delays, 0.999),
-                "most": percentile(travels.delays, 1.0),
+                "p50": percentile(propagation.delays, 0.5),
+                "p90": percentile(propagation.delays, 0.9),
+                "p99": percentile(propagation.delays, 0.99),
+                "p99_9": percentile(propagation.delays, 0.999),
+                "most": percentile(propagation.delays, 1.0),
             },
             "pairs": pairs,
-            "pairs_never": pairs - len(travels.delays),
-            "pairs_within_500_ms": round(sum(delay <= 0.5 for delay in travels.delays) / max(1, pairs), 5),
+            "pairs_never": pairs - len(propagation.delays),
+            "pairs_within_500_ms": round(sum(delay <= 0.5 for delay in propagation.delays) / max(1, pairs), 5),
             "copies": round(traffic.entries / max(1, accepted), 4),
             "session_bytes_per_entry_byte": round(network_bytes / max(1, entry_bytes), 3),
             "mean_entry_bytes": round(entry_bytes / max(1, accepted), 1),
-            "bytes_by_message": {name: round(size / max(1, taken), 4) for name, size in sorted(traffic.bytes.items())},
-            "conflict_ms": surfaced,
-            "wall_s": round(time.perf_counter() - began),
+            "bytes_by_message": {
+                name: round(size / max(1, total_bytes), 4) for name, size in sorted(traffic.bytes.items())
+            },
+            "conflict_ms": detection,
+            "wall_s": round(time.perf_counter() - started),
         }
 
 
-def conflicts(world: World, travels: Travels) -> dict[str, float]:
-    """From the second tap on its author's disk until each device has proven the conflict, offline."""
-    some = next(device.process for device in world.devices.values() if device.process is not None)
-    seconds: dict[bytes, float] = {}
-    for conflict in some.cards.all_conflicts():
-        written = sorted(travels.written[tap.log_id, tap.seq] for tap in conflict.taps)
-        seconds[conflict.card] = min(written[1], seconds.get(conflict.card, written[1]))
+def measure_detection(world: World, propagation: PropagationRecorder) -> dict[str, float]:
+    """Measure the delay from the second tap's commit until each device proves the double spend offline."""
+    process = next(device.process for device in world.devices.values() if device.process is not None)
+    second_tap_times: dict[bytes, float] = {}
+    for conflict in process.cards.all_conflicts():
+        written = sorted(propagation.written[tap.log_id, tap.seq] for tap in conflict.taps)
+        second_tap_times[conflict.card] = min(written[1], second_tap_times.get(conflict.card, written[1]))
     delays = [
-        surfaced[card] - second
-        for card, second in seconds.items()
+        detected[card] - second
+        for card, second in second_tap_times.items()
         if second < world.scenario.duration_s
-        for surfaced in (world.truth.proven_conflicts.get(name, {}) for name in world.devices)
-        if card in surfaced
+        for detected in (world.truth.proven_conflicts.get(name, {}) for name in world.devices)
+        if card in detected
     ]
-    missing = len(seconds) * len(world.devices) - len(delays)
+    missing = len(second_tap_times) * len(world.devices) - len(delays)
     return {
-        "conflicts": len(seconds),
+        "conflicts": len(second_tap_times),
         "devices_that_did_not_prove": missing,
         "p50": percentile(delays, 0.5),
         "p99": percentile(delays, 0.99),
@@ -231,38 +254,38 @@ def conflicts(world: World, travels: Travels) -> dict[str, float]:
     }
 
 
-class Contacts:
-    """When a courier had its first link in a zone, at each of its stays; and when it took in which entry."""
+class ContactRecorder:
+    """Records when the courier first connects on each zone visit, and when it receives each entry."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self.met: dict[str, list[float]] = {}
         self.carried: dict[tuple[bytes, int], float] = {}
-        self._stay = ""
-        world.observers.append(self.took_in)
-        self._look()
+        self._zone = ""
+        world.observers.append(self.on_batch)
+        self._poll()
 
-    def took_in(self, device: str, run: EntryBatch, is_own: bool) -> None:
+    def on_batch(self, device: str, batch: EntryBatch, is_own: bool) -> None:
         if device == COURIER and not is_own:
-            for at in range(len(run.ids)):
-                self.carried.setdefault((run.log_id, run.first_seq + at), self._world.clock.now)
+            for offset in range(len(batch.ids)):
+                self.carried.setdefault((batch.log_id, batch.first_seq + offset), self._world.clock.now)
 
-    def _look(self) -> None:
-        """A millisecond is as exact as anything here needs to be."""
+    def _poll(self) -> None:
+        """Sample the courier's state every millisecond."""
         courier = self._world.devices[COURIER]
-        if courier.zone != self._stay:
-            self._stay = courier.zone if courier.process is not None and courier.process.links else ""
-            if self._stay:
-                self.met.setdefault(self._stay, []).append(self._world.clock.now)
-        self._world.clock.after(0.001, self._look)
+        if courier.zone != self._zone:
+            self._zone = courier.zone if courier.process is not None and courier.process.links else ""
+            if self._zone:
+                self.met.setdefault(self._zone, []).append(self._world.clock.now)
+        self._world.clock.after(0.001, self._poll)
 
 
 COURIER: Final = "courier 1"
 
 
 def measure_courier(seconds: float, seed: int) -> dict[str, object]:
-    """Two zones that only a courier joins: from its first link there until every device has proven the conflict."""
-    played = Scenario(
+    """Measure the delay from courier contact to double-spend detection, in two disconnected zones."""
+    config = Scenario(
         name="contact",
         zones=tuple(ZoneConfig(name, readers=10, tills=2, connected=False) for name in ("north", "forest")),
         couriers=(CourierConfig(("north", "forest"), dwell_s=20.0, walk_s=10.0),),
@@ -273,30 +296,32 @@ def measure_courier(seconds: float, seed: int) -> dict[str, object]:
         network=QUALITY,
         faults={"card_cloned": 25},
     )
-    with World(played, seed) as world:
-        crowd = Crowd(world, played.people)
+    with World(config, seed) as world:
+        crowd = Crowd(world, config.people)
         world.people = crowd
-        travels, contacts = Travels(world, 0.0, 0.0), Contacts(world)
+        propagation, contacts = PropagationRecorder(world, 0.0, 0.0), ContactRecorder(world)
         world.switch_on()
-        world.clock.at(DOORS_S, crowd.start_orders)
+        world.clock.at(SALES_START_S, crowd.start_orders)
         FaultInjector(world, crowd).schedule()
         world.clock.run_until(seconds + 60.0)
         delays: list[float] = []
         cards: set[bytes] = set()
-        some = world.devices[COURIER].process
-        assert some is not None
-        for conflict in some.cards.all_conflicts():
-            places = [(tap.log_id, tap.seq) for tap in conflict.taps]
+        courier = world.devices[COURIER].process
+        assert courier is not None
+        for conflict in courier.cards.all_conflicts():
+            positions = [(tap.log_id, tap.seq) for tap in conflict.taps]
             for device in world.devices.values():
                 proven = world.truth.proven_conflicts.get(device.name, {}).get(conflict.card)
                 if device.name == COURIER or proven is None or len(conflict.taps) != 2:
                     continue
-                known = [contacts.carried[place] for place in places]
-                latest = max(travels.written[place] for place in places)
-                came = next((met for met in contacts.met.get(device.zone, ()) if met >= max(min(known), latest)), None)
-                # Only what this contact brought: both taps were written before it, and it was not known before it.
-                if came is not None and came <= proven <= came + 20.0 and max(known) <= proven:
-                    delays.append(proven - max(came, latest))
+                known = [contacts.carried[position] for position in positions]
+                latest = max(propagation.written[position] for position in positions)
+                contact = next(
+                    (met for met in contacts.met.get(device.zone, ()) if met >= max(min(known), latest)), None
+                )
+                # Count only detections caused by this contact: both taps precede it, and the proof follows it.
+                if contact is not None and contact <= proven <= contact + 20.0 and max(known) <= proven:
+                    delays.append(proven - max(contact, latest))
                     cards.add(conflict.card)
         return {
             "contacts": sum(map(len, contacts.met.values())),
@@ -316,10 +341,10 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=20.0)
     parser.add_argument("--courier-seconds", type=float, default=400.0)
     parser.add_argument("--seed", type=int, default=1)
-    given = parser.parse_args()
+    args = parser.parse_args()
     result = {
-        "courier": measure_courier(given.courier_seconds, given.seed),
-        **measure(given.readers, given.taps, given.clones, given.seconds, given.seed),
+        "courier": measure_courier(args.courier_seconds, args.seed),
+        **measure(args.readers, args.taps, args.clones, args.seconds, args.seed),
     }
     print(json.dumps({**result, "machine": f"{platform.machine()}, Python {platform.python_version()}"}, indent=1))
 

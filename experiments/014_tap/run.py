@@ -1,9 +1,9 @@
-"""How long a tap takes at a reader that takes in the whole venue meanwhile; prints JSON. See README.md.
+"""Measure tap latency while the reader syncs the whole venue, and print JSON. See README.md.
 
     run.py [TAPS]      default 20,000; half an hour on a quiet machine
     run.py --chips     a shorter run with each chip; `--chip-table FILE` prints its table
 
-With `--table FILE SCREEN` it reads such a result, and one of experiment 015, and prints the table of docs/LATENCY.md.
+`--table FILE SCREEN` formats a result of this experiment and one of experiment 015 as the table of docs/LATENCY.md.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ RUNS: Final = {
 }
 SHORT_TAPS_MAX: Final = 1_000
 SHORT: Final = ("--held", "5000", "--arriving", "60000")
-"""For a try: signing what arrives takes longer than so few taps."""
+"""A smaller workload for short runs, in which signing the incoming entries would dominate."""
 CHIPS: Final = {"ntag213": "NTAG213", "ntag424": "NTAG 424 DNA"}
 CHIP_TAPS: Final = 5_000
 CHIP_SCALE: Final = ("--held", "20000", "--arriving", "100000")
@@ -37,16 +37,16 @@ BOUNDS: Final = (
     ("flash", "total_ms", "p99_9", 200),
 )
 BUDGET: Final = (
-    # Part of the tap, its budget in milliseconds, where it is measured.
+    # Stage label, budget in milliseconds, result key.
     ("wristband: on air and programming", "50 to 80", "nfc"),
-    ("signatures: verify what is read, seal what is written", "10", "signature"),
-    ("ledger: what is known of the card, limits, our own log", "10", "ledger"),
+    ("signatures: verify the old record, sign the new one", "10", "signature"),
+    ("ledger: wristband state, limits, own log", "10", "ledger"),
     ("disk: two syncs", "contingency", "fsync"),
 )
 SCREEN: Final = (
-    # The same of experiment 015, which measures what comes after the tap.
+    # The same columns for experiment 015, which measures display latency.
     ("screen and tone: until a decision is painted", "20", "all"),
-    ("the same, while no core was away", "20", "while_no_core_was_away"),
+    ("the same, without CPU stalls", "20", "while_no_core_was_away"),
 )
 
 
@@ -58,30 +58,32 @@ def bench(taps: int, *options: str) -> dict[str, Any]:
 
 
 def table(result: dict[str, Any], screen: dict[str, Any]) -> str:
-    """The budget and what was measured, as Markdown."""
-    here, flash = result["runs"]["this_disk"], result["runs"]["flash"]
+    """Format the latency budget and measurements as Markdown."""
+    disk, flash = result["runs"]["this_disk"], result["runs"]["flash"]
     lines = ["| ms | budget | p50 | p99 | p99.9 | on flash, p99.9 |", "|---|---|---|---|---|---|"]
 
-    def line(name: str, budget: str, one: dict[str, float], other: dict[str, float]) -> None:
-        lines.append(f"| {name} | {budget} | {one['p50']} | {one['p99']} | {one['p99_9']} | {other['p99_9']} |")
+    def line(name: str, budget: str, on_disk: dict[str, float], on_flash: dict[str, float]) -> None:
+        lines.append(
+            f"| {name} | {budget} | {on_disk['p50']} | {on_disk['p99']} | {on_disk['p99_9']} | {on_flash['p99_9']} |"
+        )
 
     for name, budget, key in BUDGET:
-        line(name, budget, here["stages"][key], flash["stages"][key])
-    line("**whole tap**, screen not included", "200", here["total_ms"], flash["total_ms"])
-    line("our share: without wristband and disk", "2, 8, 20", here["own_ms"], flash["own_ms"])
+        line(name, budget, disk["stages"][key], flash["stages"][key])
+    line("**whole tap**, screen not included", "200", disk["total_ms"], flash["total_ms"])
+    line("our share: without wristband and disk", "2, 8, 20", disk["own_ms"], flash["own_ms"])
     for name, budget, key in SCREEN:
         painted = screen[key]["painted_ms"]
         lines.append(f"| {name} | {budget} | {painted['p50']} | {painted['p99']} | {painted['p99_9']} | |")
-    machine = here["machine"]
+    machine = disk["machine"]
     lines.append("")
     lines.append(
-        f"{here['taps']:,} taps, {here['overlap_share']:.1%} of them while others' entries came in; {machine['cpu']}, "
+        f"{disk['taps']:,} taps, {disk['overlap_share']:.1%} of them during incoming replication; {machine['cpu']}, "
         f"{machine['cores']} cores, load {machine['load_average']:.1f}."
     )
     everything, undisturbed = screen["all"], screen["while_no_core_was_away"]
     lines.append(
         f"{everything['decisions']} decisions in headless Chromium, {everything['within_20_ms']:.1%} of them painted "
-        f"within 20 ms; of the {undisturbed['decisions']} while no core was away, {undisturbed['within_20_ms']:.1%}."
+        f"within 20 ms; of the {undisturbed['decisions']} without CPU stalls, {undisturbed['within_20_ms']:.1%}."
     )
     return "\n".join(lines)
 
@@ -111,15 +113,15 @@ def main(arguments: list[str]) -> None:
     taps = int(arguments[0]) if arguments else 20_000
     runs, scale = {}, SHORT if taps <= SHORT_TAPS_MAX else ()
     for name, options in RUNS.items():
-        # The last two explain the first two: a tenth of the taps is enough.
+        # The diagnostic runs without a disk need only a tenth of the taps.
         runs[name] = bench(taps if name in {"this_disk", "flash"} else taps // 10, *options, *scale)
         print(f"{name}: whole tap {runs[name]['total_ms']}, ours {runs[name]['own_ms']}", file=sys.stderr, flush=True)
     bounds = [
         {"run": run, "figure": figure, "quantile": quantile, "bound_ms": bound, "ms": runs[run][figure][quantile]}
         for run, figure, quantile, bound in BOUNDS
     ]
-    kept = all(one["ms"] <= one["bound_ms"] for one in bounds)
-    print(json.dumps({"all_bounds_kept": kept, "bounds": bounds, "runs": runs}, indent=1))
+    within_bounds = all(row["ms"] <= row["bound_ms"] for row in bounds)
+    print(json.dumps({"all_bounds_kept": within_bounds, "bounds": bounds, "runs": runs}, indent=1))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""How long after a decision can it be seen? A real reader, an emulated wristband, a real browser; see README.md."""
+"""Measure decision-to-paint latency with a real reader and browser and an emulated wristband. See README.md."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ from tests.system.wristbands import until_gone
 
 ROUNDS: Final = 5
 DECISIONS: Final = 100
-"""In each round; then as many changes of the smallest page."""
+"""Samples per round, for both the reader's page and the baseline page."""
 BOUND_MS: Final = 20.0
-AWAY_MS: Final = 1.0
+STALL_MS: Final = 1.0
 NEXT_GUEST_S: Final = (0.1, 0.3)
-PER_WRISTBAND: Final = 8
-"""One that pays more often within minutes is checked at the venue's office, which there is none of here."""
-HEARD_LATE_S: Final = 0.005
-"""At most so long after the paint this program hears of it; what happened then may have held the paint up."""
+TAPS_PER_WRISTBAND: Final = 8
+"""More taps within minutes would need an online check, and this setup has no settlement service."""
+REPORT_DELAY_S: Final = 0.005
+"""Upper bound on the delay between a paint and its report. Widens the window that is searched for CPU stalls."""
 VENUE: Final = "mesh.commands.venue:venue"
-SMALLEST: Final = """data:text/html,<body><div id="here"></div><script>
+BASELINE_PAGE: Final = """data:text/html,<body><div id="here"></div><script>
 let seen;
 new PerformanceObserver((list) => seen(list.getEntries().at(-1).renderTime)).observe({type: "element"});
 async function change(number) {
@@ -46,20 +46,20 @@ async function change(number) {
   return await new Promise((done) => { seen = done; }) - began;
 }
 </script>"""
-"""One word on a coloured ground: what no page can do faster on this machine, in this browser."""
+"""A minimal page, which gives the lower bound for this machine and browser."""
 
 
-class Sentry(threading.Thread):
-    """Sleeps for a millisecond again and again on one core, before all others: if it wakes late, the core was away.
+class StallMonitor(threading.Thread):
+    """Detects stalls of one core, such as hypervisor steal time, by timing 1 ms sleeps.
 
-    On a virtual machine that is what the neighbours do. Nothing that is measured here can hold it up.
+    As root it runs at real-time priority, so the measured processes cannot delay it.
     """
 
     def __init__(self, core: int) -> None:
         super().__init__(daemon=True)
         self._core = core
         self.late: list[tuple[float, float]] = []
-        """When it woke, and by how many milliseconds late."""
+        """Pairs of wake-up time and lateness in milliseconds."""
         self.done = threading.Event()
 
     def run(self) -> None:
@@ -67,40 +67,42 @@ class Sentry(threading.Thread):
         if os.geteuid() == 0:
             os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(50))
         while not self.done.is_set():
-            began = time.monotonic()
+            started = time.monotonic()
             time.sleep(0.001)
             woke = time.monotonic()
-            self.late.append((woke, (woke - began) * 1000 - 1))
+            self.late.append((woke, (woke - started) * 1000 - 1))
 
-    def away(self, since: float, until: float) -> bool:
-        """Whether the core was away for more than a moment between these times."""
+    def stalled(self, since: float, until: float) -> bool:
+        """Return True if the core stalled during this interval."""
         woke = [when for when, _ in self.late]
-        return any(ms > AWAY_MS for _, ms in self.late[bisect_left(woke, since) : bisect_right(woke, until) + 1])
+        return any(ms > STALL_MS for _, ms in self.late[bisect_left(woke, since) : bisect_right(woke, until) + 1])
 
 
-def shares(taken: Sequence[float]) -> dict[str, float]:
-    ordered = sorted(taken)
+def percentiles(samples: Sequence[float]) -> dict[str, float]:
+    ordered = sorted(samples)
     return {
         name: round(ordered[min(len(ordered) - 1, int(len(ordered) * part))], 2)
         for name, part in (("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99_9", 0.999), ("max", 1.0))
     }
 
 
-def summary(taken: Sequence[float]) -> dict[str, object]:
-    within = sum(milliseconds <= BOUND_MS for milliseconds in taken) / len(taken)
-    return {"decisions": len(taken), "painted_ms": shares(taken), "within_20_ms": round(within, 4)}
+def summary(samples: Sequence[float]) -> dict[str, object]:
+    within = sum(milliseconds <= BOUND_MS for milliseconds in samples) / len(samples)
+    return {"decisions": len(samples), "painted_ms": percentiles(samples), "within_20_ms": round(within, 4)}
 
 
-def undisturbed(taken: Sequence[tuple[float, float]], sentries: Sequence[Sentry]) -> list[float]:
-    """Of what was painted, what was while no core was away."""
+def exclude_stalls(samples: Sequence[tuple[float, float]], monitors: Sequence[StallMonitor]) -> list[float]:
+    """Return the latencies of the samples during which no core stalled."""
     return [
         milliseconds
-        for heard, milliseconds in taken
-        if not any(sentry.away(heard - milliseconds / 1000 - HEARD_LATE_S, heard) for sentry in sentries)
+        for reported_at, milliseconds in samples
+        if not any(
+            monitor.stalled(reported_at - milliseconds / 1000 - REPORT_DELAY_S, reported_at) for monitor in monitors
+        )
     ]
 
 
-def bar(directory: Path) -> Path:
+def enrol_reader(directory: Path) -> Path:
     event, device = directory / "event", directory / "bar"
     for arguments in (
         ("init", str(event), "--name", "Test", "--zone", "north", "--per-tap-cap", "50"),
@@ -111,35 +113,35 @@ def bar(directory: Path) -> Path:
     return device
 
 
-def decisions(reader: Program, port: int, image: Path, chance: random.Random) -> list[tuple[float, float]]:
-    """Ring up, pay, and see it painted: when that was heard, and how many milliseconds it took.
+def measure_decisions(reader: Program, port: int, image: Path, rng: random.Random) -> list[tuple[float, float]]:
+    """Make payments and return (report time, paint latency in ms) for each.
 
-    The wristband lies there first, so each order is a tap at once. Then the next guest comes, at no particular moment
-    of the browser's 60 frames a second.
+    The wristband is presented first, so each order is paid immediately. Random pauses decorrelate the taps from the
+    browser's 60 Hz frame clock.
     """
-    taken = []
+    samples = []
     for number in range(DECISIONS):
-        is_new = number % PER_WRISTBAND == 0
+        is_new = number % TAPS_PER_WRISTBAND == 0
         if is_new:
             image.unlink(missing_ok=True)
         with Program("reader.cli_wristband:wristband", "run", "--port", str(port), "--image", image, "--json"):
             reader.until("balance")
-            time.sleep(chance.uniform(*NEXT_GUEST_S))
+            time.sleep(rng.uniform(*NEXT_GUEST_S))
             reader.type("topup 5.00" if is_new else "sale 0.01")
             milliseconds = float(reader.until("painted")["ms"])
-            taken.append((time.monotonic(), milliseconds))
+            samples.append((time.monotonic(), milliseconds))
         until_gone(reader)
-    return taken
+    return samples
 
 
-def changes(page: Page, chance: random.Random) -> list[tuple[float, float]]:
-    """The same of the smallest page, from the change to the first frame with it."""
-    taken = []
+def measure_baseline(page: Page, rng: random.Random) -> list[tuple[float, float]]:
+    """Update the baseline page and return (report time, paint latency in ms) for each change."""
+    samples = []
     for number in range(1, DECISIONS + 1):
         milliseconds = float(page.run(f"change({number})"))
-        taken.append((time.monotonic(), milliseconds))
-        time.sleep(chance.uniform(*NEXT_GUEST_S))
-    return taken
+        samples.append((time.monotonic(), milliseconds))
+        time.sleep(rng.uniform(*NEXT_GUEST_S))
+    return samples
 
 
 def main() -> None:
@@ -147,8 +149,8 @@ def main() -> None:
     assert chromium is not None, "install Debian's chromium"
     version = subprocess.run([chromium, "--version"], capture_output=True, text=True, check=True).stdout.split()[1]
     port = free_udp_port()
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as place:
-        directory = Path(place)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+        directory = Path(scratch)
         options = (
             "--device",
             f"udp:127.0.0.1:{port}",
@@ -160,40 +162,40 @@ def main() -> None:
             "--json",
         )
         with (
-            Program("reader.cli:reader", "run", "--dir", str(bar(directory)), *options) as reader,
+            Program("reader.cli:reader", "run", "--dir", str(enrol_reader(directory)), *options) as reader,
             Chromium(chromium, directory / "profile") as browser,
         ):
             page = browser.open(reader.until("screen")["address"])
-            control = browser.open(SMALLEST)
+            control = browser.open(BASELINE_PAGE)
             control.until("change")
             page.until("document.querySelector('.clock').textContent")
-            sentries = [Sentry(core) for core in os.sched_getaffinity(0)]
-            for sentry in sentries:
-                sentry.start()
-            chance = random.Random(15)
-            taken, smallest = [], []
+            monitors = [StallMonitor(core) for core in os.sched_getaffinity(0)]
+            for monitor in monitors:
+                monitor.start()
+            rng = random.Random(15)
+            samples, baseline = [], []
             for _ in range(ROUNDS):
                 page.call("Page.bringToFront")
-                taken += decisions(reader, port, directory / "band", chance)
+                samples += measure_decisions(reader, port, directory / "band", rng)
                 control.call("Page.bringToFront")
-                smallest += changes(control, chance)
-            for sentry in sentries:
-                sentry.done.set()
-                sentry.join()
+                baseline += measure_baseline(control, rng)
+            for monitor in monitors:
+                monitor.done.set()
+                monitor.join()
     machine = {
         "machine": f"{platform.machine()}, {os.cpu_count()} cores, Linux {platform.release()}",
         "python": platform.python_version(),
         "chromium": version,
         "load_average": round(os.getloadavg()[0], 1),
         "before_other_programs": os.sched_getscheduler(0) in (os.SCHED_RR, os.SCHED_FIFO),
-        "cores_away_ms": shares([late for sentry in sentries for _, late in sentry.late]),
+        "cores_away_ms": percentiles([late for monitor in monitors for _, late in monitor.late]),
     }
     result = {
-        "first_ms": taken[0][1],
-        "all": summary([milliseconds for _, milliseconds in taken]),
-        "while_no_core_was_away": summary(undisturbed(taken, sentries)),
-        "smallest_page": summary([milliseconds for _, milliseconds in smallest]),
-        "smallest_page_while_no_core_was_away": summary(undisturbed(smallest, sentries)),
+        "first_ms": samples[0][1],
+        "all": summary([milliseconds for _, milliseconds in samples]),
+        "while_no_core_was_away": summary(exclude_stalls(samples, monitors)),
+        "smallest_page": summary([milliseconds for _, milliseconds in baseline]),
+        "smallest_page_while_no_core_was_away": summary(exclude_stalls(baseline, monitors)),
     }
     print(json.dumps({"machine": machine, **result}, indent=2))
 

@@ -1,4 +1,4 @@
-"""How long does the page take to answer a touch? With 300 products, in headless Chromium; see README.md."""
+"""Measure the page's touch response time with 300 products in headless Chromium. See README.md."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ def main() -> None:
     chromium = shutil.which("chromium")
     assert chromium is not None, "install Debian's chromium"
     with (
-        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as place,
-        Chromium(chromium, Path(place) / "profile") as browser,
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory,
+        Chromium(chromium, Path(directory) / "profile") as browser,
         still_page(browser, products(300), size=(800, 480), often=OFTEN) as still,
     ):
-        took: list[float] = still.page.run(_TOUCH.replace("TOUCHES", str(TOUCHES)))
-    at = {"p50": len(took) // 2, "p99": len(took) * 99 // 100, "max": -1}
-    print(json.dumps({"touches": len(took), **{name: round(took[place], 2) for name, place in at.items()}}))
+        durations: list[float] = still.page.run(_TOUCH.replace("TOUCHES", str(TOUCHES)))
+    ranks = {"p50": len(durations) // 2, "p99": len(durations) * 99 // 100, "max": -1}
+    print(json.dumps({"touches": len(durations), **{name: round(durations[rank], 2) for name, rank in ranks.items()}}))
 
 
 if __name__ == "__main__":

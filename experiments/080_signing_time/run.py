@@ -1,4 +1,4 @@
-"""How long one signature takes behind the signer: a key file, and a key in SoftHSM where that is installed."""
+"""Measure signing latency with a key file and, if installed, with SoftHSM."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ from mesh.shell.identity.pkcs11_uri import TokenUri
 
 SIGNATURES: Final = 2000
 TAP_BODY: Final = bytes(272)
-"""As long as a sale's body."""
+"""The size of a sale's tap body."""
 RECORD: Final = bytes(42)
 
 
-def microseconds(work: Callable[[], object]) -> dict[str, float]:
-    taken = []
+def time_us(work: Callable[[], object]) -> dict[str, float]:
+    samples = []
     for _ in range(SIGNATURES):
-        began = time.perf_counter_ns()
+        started = time.perf_counter_ns()
         work()
-        taken.append((time.perf_counter_ns() - began) / 1000)
-    taken.sort()
-    return {f"p{part}": round(taken[int(len(taken) * part / 100)], 1) for part in (50, 95, 99)}
+        samples.append((time.perf_counter_ns() - started) / 1000)
+    samples.sort()
+    return {f"p{part}": round(samples[int(len(samples) * part / 100)], 1) for part in (50, 95, 99)}
 
 
 def measure(signer: Signer) -> dict[str, dict[str, float]]:
@@ -48,11 +48,11 @@ def measure(signer: Signer) -> dict[str, dict[str, float]]:
         kind = int(Kind.TAP)
         prev = signer.sign_entry(log_id=log_id, seq=seq, prev=entry_id(prev), time_ms=0, kind=kind, body=TAP_BODY)
 
-    return {"entry_us": microseconds(entry), "seal_us": microseconds(lambda: signer.sign(Domain.CARD, RECORD))}
+    return {"entry_us": time_us(entry), "seal_us": time_us(lambda: signer.sign(Domain.CARD, RECORD))}
 
 
-def soft_hsm(directory: Path) -> TokenUri | None:
-    """A token of this run alone, or `None` without SoftHSM."""
+def create_soft_hsm_token(directory: Path) -> TokenUri | None:
+    """Create a temporary token, or return None if SoftHSM is not installed."""
     utility = shutil.which("softhsm2-util")
     libraries = sorted(Path("/usr/lib").glob("**/libsofthsm2.so"))
     if utility is None or not libraries:
@@ -69,11 +69,11 @@ def soft_hsm(directory: Path) -> TokenUri | None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as place:
-        directory = Path(place)
+    with tempfile.TemporaryDirectory() as scratch:
+        directory = Path(scratch)
         make_device(directory / "file", "Bar A")
         result = {"key_file": measure(load_log_signer(directory / "file"))}
-        token = soft_hsm(directory)
+        token = create_soft_hsm_token(directory)
         if token is not None:
             make_device(directory / "token", "Bar B", token=token)
             result["soft_hsm"] = measure(load_log_signer(directory / "token"))

@@ -36,7 +36,7 @@ from reader.tap.events import Screen
 from reader.tap.venue_views import VenueViews
 
 START_MINOR: Final = 2_000
-"""On the wristband when the doors open."""
+"""The wristband's initial balance."""
 ANSWER_S: Final = 5.0
 AWAY_S: Final = 0.8
 """Two polls, so that the terminal notices that the wristband is gone."""
@@ -54,7 +54,7 @@ class Life:
     counter: CheckoutHardware
     commands: trio.MemorySendChannel[Command]
     left_open: Sequence[OpenIntent]
-    """What the lives before left to be resolved."""
+    """Unresolved intents from earlier lives."""
 
     async def types(self, command: Command) -> None:
         since = len(self.counter.screens)
@@ -64,7 +64,7 @@ class Life:
     async def holds(
         self, band: EmulatedWristband, pull: TearPoint | None = None, *, after_bytes: int | None = None
     ) -> Screen | None:
-        """Hold a wristband to the reader until the screen says what to do; None if it says nothing."""
+        """Present a wristband and return the resulting screen, or None on timeout."""
         since = len(self.counter.screens)
         self.counter.present(band, pull, after_bytes=after_bytes)
         screen = await self.counter.wait_for_verdict(since, ANSWER_S)
@@ -92,7 +92,7 @@ class Bar:
             1, self.enrolled.certificate, self.enrolled.write_directory(directory / "bar-a"), vfs, Trace()
         )
         self.screens: list[Screen] = []
-        """What was seen since the disk of :meth:`create_state`."""
+        """All screens shown so far, across restarts."""
 
     @property
     def disk(self) -> Disk:
@@ -102,7 +102,7 @@ class Bar:
         self.machine.disk = self._vfs.insert(disk)
 
     def live(self, person: Person) -> bool:
-        """One life of the program, as long as `person` has something to do; False if the disk or the power ended it."""
+        """Run the reader until the script ends. Return False if a disk error or power cut stopped it."""
         self.machine.before_start()
         try:
             trio.run(self._live, person, clock=trio.testing.MockClock(autojump_threshold=0))
@@ -134,7 +134,7 @@ class Bar:
 
 
 @dataclass(frozen=True, slots=True)
-class Evening:
+class InitialState:
     """The initial state of each case: a synced disk and a funded wristband."""
 
     disk: Image
@@ -142,7 +142,7 @@ class Evening:
     band: EmulatedWristband
 
 
-def before_doors(bar: Bar, chip: Chip) -> Evening:
+def prepare_venue(bar: Bar, chip: Chip) -> InitialState:
     """Publish the venue configuration and top up one wristband, using the reader as manager and till."""
     band, logs = EmulatedWristband("the wristband", blank_image(b"serial 1", chip)), list[bytes]()
 
@@ -165,4 +165,4 @@ def before_doors(bar: Bar, chip: Chip) -> Evening:
         logs.extend(life.device.own_logs)
 
     assert bar.live(prepare)
-    return Evening(bar.disk.medium.at_rest(), frozenset(logs), band)
+    return InitialState(bar.disk.medium.at_rest(), frozenset(logs), band)

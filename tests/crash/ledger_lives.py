@@ -19,7 +19,7 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Role
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs
-from tests.crash.sweep import Broken, require
+from tests.crash.sweep import DurabilityViolation, require
 from tests.factory import LogWriter, Venue, Wristband
 
 CHECKPOINT_PAGES: Final = 16
@@ -27,7 +27,7 @@ State: TypeAlias = tuple[object, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Night:
+class Workload:
     """The batches that a gateway forwards; None stands for a round of signature verification."""
 
     venue: Venue
@@ -35,7 +35,7 @@ class Night:
 
 
 @cache
-def night() -> Night:
+def workload() -> Workload:
     """Build a workload with sales, an abort, a double spend, a fork and a bad signature."""
     venue = Venue("Ledger")
     till = LogWriter(venue.device("till", Role.TILL))
@@ -65,7 +65,7 @@ def night() -> Night:
         tuple(OfferedBatch(*run) for run in fork.runs(1)),
         None,
     ]
-    return Night(venue, tuple(steps))
+    return Workload(venue, tuple(steps))
 
 
 def state_of(ledger: SqliteLedger) -> State:
@@ -76,7 +76,7 @@ def state_of(ledger: SqliteLedger) -> State:
     return (ledger.heads(), ledger.head_states(ids), totals, ledger.set_aside(99), ledger.conflicts(99))
 
 
-def take(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
+def run_step(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
     """Execute one step durably."""
     if step is not None:
         codes = {outcome.code for outcome in ledger.accept(step)}
@@ -89,10 +89,10 @@ def take(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
 @cache
 def states(directory: Path) -> tuple[State, ...]:
     """Return the reference states before the first step and after each step."""
-    ledger = SqliteLedger(directory / "reference.db", night().venue.root)
+    ledger = SqliteLedger(directory / "reference.db", workload().venue.root)
     found = [state_of(ledger)]
-    for step in night().steps:
-        take(ledger, step)
+    for step in workload().steps:
+        run_step(ledger, step)
         found.append(state_of(ledger))
     ledger.close()
     return tuple(found)
@@ -107,7 +107,7 @@ class LedgerLives:
         self.opening_operations = 0
         self._answered = 0
         self._stands_at = 0
-        """The step after which it was seen to stand: whoever asked it was told so."""
+        """The latest step observed after a restart. The ledger must not roll back past it."""
         self._epoch: bytes | None = None
 
     def live(self, disk: Disk, *, works: bool = True) -> bool:
@@ -117,11 +117,11 @@ class LedgerLives:
         except StorageError as error:
             if disk.is_off or disk.failed:
                 return False
-            raise Broken("the ledger cannot be used, and it is not the disk's fault") from error
+            raise DurabilityViolation("the ledger cannot be used, and it is not the disk's fault") from error
         return True
 
     def _live(self, works: bool) -> None:
-        ledger = SqliteLedger(self.path, night().venue.root, vfs=self.vfs.name)
+        ledger = SqliteLedger(self.path, workload().venue.root, vfs=self.vfs.name)
         try:
             ledger._db.execute(f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}").fetchall()
             self._compare(ledger)
@@ -129,8 +129,8 @@ class LedgerLives:
             if not works:
                 self.vfs.disk.cut_power()
                 return
-            for step in night().steps[self._answered :]:
-                take(ledger, step)
+            for step in workload().steps[self._answered :]:
+                run_step(ledger, step)
                 self._answered += 1
             require(state_of(ledger) == states(self.path.parent)[-1], "the night does not end as it should")
         finally:
@@ -145,8 +145,8 @@ class LedgerLives:
         self._epoch = ledger.epoch
         expected, found = states(self.path.parent), state_of(ledger)
         at = max(self._answered, self._stands_at)
-        if at < len(night().steps) and night().steps[at] is None:
-            # Signatures are checked log by log, each in a transaction of its own: any number of them may be done.
+        if at < len(workload().steps) and workload().steps[at] is None:
+            # Verification commits once per log, so it may be partly complete.
             require(_unverified(found) == _unverified(expected[at]), "the ledger stands where nobody left it")
         else:
             require(found in expected[at : at + 2], "the ledger stands where nobody left it")

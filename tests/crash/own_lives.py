@@ -23,12 +23,12 @@ from mesh.shell.identity.keys import LOG_KEY_FILE, Identity, load_signer
 from mesh.shell.storage.own_logs import LogWriter, OwnLogs
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
-from tests.crash.sweep import Broken, require
+from tests.crash.sweep import DurabilityViolation, require
 
 Place: TypeAlias = tuple[bytes, int]
 """Log id and seq."""
 CHECKPOINT_PAGES: Final = 24
-"""So few, that the script meets checkpoints; the product's bound is 4096."""
+"""Small enough for the script to trigger checkpoints. Production uses 4096."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Step:
     drop: tuple[bytes, ...] = ()
     evidence: bytes | None = None
 
-    def beside(self, store: BatchStore) -> None:
+    def after(self, store: BatchStore) -> None:
         for tap_id, body in self.put:
             store.put_intent(tap_id, body)
         for tap_id in self.drop:
@@ -50,15 +50,15 @@ class Step:
 
 
 @dataclass(slots=True)
-class Held:
+class StoreContents:
     """The observable contents of own.db."""
 
     entries: dict[Place, bytes] = field(default_factory=dict)
     intents: dict[bytes, bytes] = field(default_factory=dict)
     evidence: dict[bytes, bytes] = field(default_factory=dict)
 
-    def beside(self, step: Step) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
-        """Intents and evidence as they are after a step."""
+    def after(self, step: Step) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
+        """Return the intents and evidence after `step`."""
         intents = {key: body for key, body in {**self.intents, **dict(step.put)}.items() if key not in step.drop}
         added = {} if step.evidence is None else {step.evidence[:32]: step.evidence}
         return intents, {**self.evidence, **added}
@@ -98,12 +98,11 @@ class OwnLives:
         self.path = path
         self.identity = identity
         self.shown: dict[Place, bytes] = {}
-        self.told = Held()
+        self.acknowledged = StoreContents()
         self.lives = 0
         self._under_way: Step | None = None
         self._pragmas = pragmas
         self.opening_operations = 0
-        """How many operations of the disk the newest life took before it did anything."""
 
     def live(self, disk: Disk, *, works: bool = True) -> bool:
         self.vfs.insert(disk)
@@ -113,7 +112,7 @@ class OwnLives:
         except StorageError as error:
             if disk.is_off or disk.failed:
                 return False
-            raise Broken("the store cannot be used, and it is not the disk's fault") from error
+            raise DurabilityViolation("the store cannot be used, and it is not the disk's fault") from error
         return True
 
     async def _live(self, works: bool) -> None:
@@ -123,11 +122,11 @@ class OwnLives:
                 store._db.execute(pragma).fetchall()
             self._compare(store)
             self.opening_operations = self.vfs.disk.operations
-            # A process of its own has a signer of its own, which knows nothing of what others signed.
+            # Each process gets a new signer, with no memory of earlier signatures.
             identity = replace(self.identity, signer=load_signer(self.identity.directory / LOG_KEY_FILE))
             logs = OwnLogs(identity, store, known_heads(store))
             if not works:
-                # What was looked at may have been shown to peers: it must survive also if nothing else is done.
+                # Peers may have seen the recovered entries, so these must be durable without a further commit.
                 self.vfs.disk.cut_power()
                 return
             for step in script(self.lives):
@@ -138,47 +137,45 @@ class OwnLives:
 
     async def _do(self, logs: OwnLogs, step: Step) -> None:
         self._under_way = step
-        intents, evidence = self.told.beside(step)
+        intents, evidence = self.acknowledged.after(step)
         if not step.entries:
-            LogWriter(logs).write(step.beside)
+            LogWriter(logs).write(step.after)
         else:
-            runs = [appended.run for appended in LogWriter(logs).append_all(step.entries, also=step.beside)]
+            runs = [appended.run for appended in LogWriter(logs).append_all(step.entries, also=step.after)]
             self._acknowledge(
                 {(run.log_id, seq): entry for run in runs for seq, entry in enumerate(run.entries, run.first_seq)}
             )
-        self.told.intents, self.told.evidence = intents, evidence
+        self.acknowledged.intents, self.acknowledged.evidence = intents, evidence
         self._under_way = None
 
     def _acknowledge(self, entries: dict[Place, bytes]) -> None:
         for place, entry in entries.items():
             require(self.shown.setdefault(place, entry) == entry, "one seq has two entries: the device convicts itself")
-        self.told.entries |= entries
+        self.acknowledged.entries |= entries
 
     def _compare(self, store: BatchStore) -> None:
-        """What is found is what was acknowledged, or that and the whole step that was under way; then it is told."""
+        """Check that the store has the acknowledged state plus all or none of the interrupted step, and adopt it."""
         store.check()
         whole = store._db.execute("PRAGMA integrity_check").fetchall()
         require(whole == [("ok",)], f"the store does not hold together: {whole}")
-        found = held_in(store)
-        lost = [place for place, entry in self.told.entries.items() if found.entries.get(place) != entry]
+        found = read_contents(store)
+        lost = [place for place, entry in self.acknowledged.entries.items() if found.entries.get(place) != entry]
         require(not lost, f"{len(lost)} acknowledged entries are gone")
-        more = {place: entry for place, entry in found.entries.items() if place not in self.told.entries}
-        beside = (found.intents, found.evidence)
+        more = {place: entry for place, entry in found.entries.items() if place not in self.acknowledged.entries}
+        after = (found.intents, found.evidence)
         step = self._under_way
         if more:
             require(step is not None and step.entries != (), "an entry that nobody was writing")
             assert step is not None
             self._require_all_of(step.entries, more)
-            require(beside == self.told.beside(step), "the entry is there without what was to be written with it")
+            require(after == self.acknowledged.after(step), "the entry is there without what was to be written with it")
         else:
-            allowed = [(self.told.intents, self.told.evidence)]
+            allowed = [(self.acknowledged.intents, self.acknowledged.evidence)]
             if step is not None and not step.entries:
-                allowed.append(self.told.beside(step))
-            require(
-                beside in allowed, "intents or evidence are neither as acknowledged nor as after the step under way"
-            )
+                allowed.append(self.acknowledged.after(step))
+            require(after in allowed, "intents or evidence are neither as acknowledged nor as after the step under way")
         self._acknowledge(found.entries)
-        self.told.intents, self.told.evidence = beside
+        self.acknowledged.intents, self.acknowledged.evidence = after
         self._under_way = None
 
     def _require_all_of(self, wanted: Sequence[EntryDraft], more: dict[Place, bytes]) -> None:
@@ -189,9 +186,9 @@ class OwnLives:
         require(len(logs) == len({draft.lane for draft in wanted}), "entries in another number of logs")
 
 
-def held_in(store: BatchStore) -> Held:
+def read_contents(store: BatchStore) -> StoreContents:
     """Read all of own.db, validating each log's hash chain."""
-    held = Held(intents=dict(store.intents()), evidence=dict(store.evidence()))
+    held = StoreContents(intents=dict(store.intents()), evidence=dict(store.evidence()))
     for log in store.logs():
         require([branch.number for branch in log.branches] == [0], "a log of this device forked")
         entries = [entry for run in store.runs(log.log_id) for entry in run]

@@ -18,7 +18,7 @@ from mesh.replication.events import Accepted, AppendProof, Attached, Effect, Eve
 from mesh.replication.frontier import Frontier
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
-from tests.crash.sweep import Broken, require
+from tests.crash.sweep import DurabilityViolation, require
 from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.harness import TICK_S, Mote, Puppet, World, runs_of
 
@@ -48,7 +48,7 @@ ARRIVALS: Final = [
     *((PLAIN, 0, 5), (FORKED, 0, 12), (PLAIN, 6, 6), (LATE, 0, 3), (LATE, 10, 14), (BRANCH, 10, 12)),
     *((PLAIN, 7, 20), (LATE, 15, 20), (BRANCH, 13, 15), (BRANCH, 8, 9), (LATE, 4, 9), (PLAIN, 21, 24)),
 ]
-"""Which part of which log arrives next: islands before what they hang from, a fork by its end first."""
+"""Delivery order as (log, first seq, last seq). Detached segments and a fork's tip precede their ancestors."""
 
 
 class StoredMote(Mote):
@@ -61,7 +61,7 @@ class StoredMote(Mote):
         self._writes: list[partial[None]] = []
 
     def restore(self) -> None:
-        """Put back what the store holds, as a device does when it starts; :class:`Broken` if it is no set of chains."""
+        """Restore the node from its store, as at start-up, validating every hash chain."""
         for log in self.disk.logs():
             genesis = parse_genesis(log.genesis, VENUE.root)
             for branch in log.branches:
@@ -87,7 +87,7 @@ class StoredMote(Mote):
 
     def carry_out(self, effect: Effect) -> None:
         if isinstance(effect, AppendProof):
-            # A proof is an entry of this device's own, and those are in its other store.
+            # Proofs are own entries, which belong in own.db.
             return
         super().carry_out(effect)
         match effect:
@@ -128,7 +128,7 @@ def _until_equal(mote: StoredMote, digest: bytes) -> None:
         if mote.node.frontier.digest() == digest:
             return
         mote.world.tick(TICK_S)
-    raise Broken("not everything came back from the peer")
+    raise DurabilityViolation("not everything came back from the peer")
 
 
 class ReplicaLives:
@@ -149,9 +149,9 @@ class ReplicaLives:
         except StorageError as error:
             if disk.is_off or disk.failed:
                 return False
-            raise Broken("the store cannot be used, and it is not the disk's fault") from error
+            raise DurabilityViolation("the store cannot be used, and it is not the disk's fault") from error
         except PeerError as error:
-            raise Broken("what is stored is no log") from error
+            raise DurabilityViolation("what is stored is no log") from error
         return True
 
     def _live(self, works: bool) -> None:

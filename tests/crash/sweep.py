@@ -15,31 +15,31 @@ from typing import Protocol
 from mesh.testing.disk import Disk, Error, Failure, Fate
 
 
-class Broken(AssertionError):
+class DurabilityViolation(AssertionError):
     """A durability invariant was violated. Negative controls must raise this."""
 
 
 def require(holds: bool, otherwise: str) -> None:
     if not holds:
-        raise Broken(otherwise)
+        raise DurabilityViolation(otherwise)
 
 
 class Lives(Protocol):
-    """One store through the lives of several processes."""
+    """One store across process lifetimes."""
 
     opening_operations: int
-    """How many operations of the disk the newest life took before it did anything."""
+    """The number of disk operations that the latest life needed to open the store."""
 
     def live(self, disk: Disk, *, works: bool = True) -> bool:
-        """One life on this disk: open, compare with what was acknowledged, work. True if it came to its end.
+        """Open the store, check the acknowledged state and run the workload.
 
-        Raises :class:`Broken` where a promise was; False stands for a `StorageError` that the disk is to blame for.
+        Return False if an injected fault caused a `StorageError`. May raise :class:`DurabilityViolation`.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
-class Liar:
+class DiskDefect:
     """A guarantee that a faulty disk breaks."""
 
     sync: bool = False
@@ -51,11 +51,11 @@ class Liar:
         return Disk(image, seed=seed, cut_at=cut_at, lies_about_sync=self.sync, claims_powersafe=self.powersafe)
 
 
-HONEST = Liar()
+HONEST = DiskDefect()
 
 
 @dataclass(slots=True)
-class Tally:
+class SweepResult:
     """The results of a sweep. `broken` counts violations by message."""
 
     cuts: int = 0
@@ -63,20 +63,20 @@ class Tally:
     seconds: float = 0.0
     broken: Counter[str] = field(default_factory=Counter)
     first: str = ""
-    """The first attempt that broke a promise, to play again."""
+    """The first failing attempt, for replay."""
 
     def attempt(self, name: str, cuts: int, work: Callable[[], int]) -> None:
         began = time.perf_counter()
         self.cuts += cuts
         try:
             self.lives += work()
-        except Broken as broken:
+        except DurabilityViolation as broken:
             self.broken[str(broken)] += 1
             self.first = self.first or f"{name}: {broken}"
         self.seconds += time.perf_counter() - began
 
-    def __add__(self, other: Tally) -> Tally:
-        return Tally(
+    def __add__(self, other: SweepResult) -> SweepResult:
+        return SweepResult(
             self.cuts + other.cuts,
             self.lives + other.lives,
             self.seconds + other.seconds,
@@ -92,7 +92,7 @@ def measure(lives: Lives) -> int:
     return disk.operations
 
 
-def die_and_recover(lives: Lives, fate: Fate, seed: int, cuts: Sequence[int], liar: Liar = HONEST) -> int:
+def die_and_recover(lives: Lives, fate: Fate, seed: int, cuts: Sequence[int], liar: DiskDefect = HONEST) -> int:
     """Crash at each of these operations in turn, then run to completion and check the result."""
     disk: Disk | None = None
     for cut in cuts:
@@ -106,7 +106,7 @@ def die_and_recover(lives: Lives, fate: Fate, seed: int, cuts: Sequence[int], li
     return len(cuts) + 2
 
 
-def keeps_its_promises(tally: Tally) -> bool:
+def assert_no_violations(tally: SweepResult) -> bool:
     """Assert that the sweep found no violation and was not vacuous."""
     assert not tally.broken, f"{tally.first} (and {tally.broken.total() - 1} more of {tally.cuts}): {tally.broken}"
     return tally.cuts > 0
@@ -116,24 +116,24 @@ def power_cuts(
     make: Callable[[], Lives],
     fates: Sequence[Fate],
     *,
-    liar: Liar = HONEST,
+    liar: DiskDefect = HONEST,
     every: int = 1,
     rotate: bool = False,
-) -> Tally:
+) -> SweepResult:
     """Cut the power before each operation and after the last, varying the fate of unsynced writes."""
-    tally = Tally()
+    tally = SweepResult()
     for number, cut in enumerate(range(1, measure(make()) + 2, every)):
         for fate in [fates[number % len(fates)]] if rotate else fates:
             tally.attempt(f"{fate} {[cut]}", 1, partial(die_and_recover, make(), fate, cut, [cut], liar))
     return tally
 
 
-def power_cuts_in_recovery(make: Callable[[], Lives], fates: Sequence[Fate], *, every: int = 1) -> Tally:
+def power_cuts_in_recovery(make: Callable[[], Lives], fates: Sequence[Fate], *, every: int = 1) -> SweepResult:
     """Cut the power, again at each operation of the recovery, and once more during the second recovery.
 
     `every` samples the first cuts; the second cuts are exhaustive.
     """
-    tally = Tally()
+    tally = SweepResult()
     for number, cut in enumerate(range(1, measure(make()) + 2, every)):
         fate = fates[number % len(fates)]
         seed = cut
@@ -142,16 +142,18 @@ def power_cuts_in_recovery(make: Callable[[], Lives], fates: Sequence[Fate], *, 
         lives.live(first)
         first.cut_power()
         if not lives.live(Disk(first.after_power_cut(fate), seed=seed), works=False):
-            raise Broken("the store cannot be used after the power came back")
+            raise DurabilityViolation("the store cannot be used after the power came back")
         for second in range(1, lives.opening_operations + 2):
             cuts = [cut, second, 1 + (cut + second) % (lives.opening_operations + 1)]
             tally.attempt(f"{fate} {cuts}", 3, partial(die_and_recover, make(), fate, seed, cuts))
     return tally
 
 
-def failures(make: Callable[[], Lives], error: Error, *, lasts: bool, reads: bool = False, every: int = 1) -> Tally:
+def failures(
+    make: Callable[[], Lives], error: Error, *, lasts: bool, reads: bool = False, every: int = 1
+) -> SweepResult:
     """Fail each operation in turn and restart, then cut the power either after opening or after further work."""
-    tally = Tally()
+    tally = SweepResult()
     counting = Disk(reads_count=reads)
     make().live(counting)
     for at in range(1, counting.operations + 1, every):

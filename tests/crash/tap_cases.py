@@ -27,7 +27,7 @@ from reader.chips.profile import ChipProfile, WristbandContext
 from reader.orders.intent import OpenIntent
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Cancel, Green, NotServed, Screen, Served, TapNotice
-from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, Evening, Life
+from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, InitialState, Life
 from tests.factory import NO_DOCUMENT, LogWriter
 
 SALE_MINOR: Final = 650
@@ -37,7 +37,7 @@ LAST_MINOR: Final = 100
 EUR: Final = Currency("EUR", 2)
 
 
-class Found(Enum):
+class CrashState(Enum):
     """The state after a crash: the stored intent, and the wristband's record (r was read, w was to be written)."""
 
     NOTHING = "no intent was durable"
@@ -47,7 +47,7 @@ class Found(Enum):
     OVER = "the green light was acknowledged"
 
 
-class Ending(Enum):
+class FollowUp(Enum):
     """The action of staff and guest after the restart."""
 
     SAME_ORDER = "they want the same, with the same wristband"
@@ -58,7 +58,7 @@ class Ending(Enum):
     NEVER_BACK = "the guest does not come back"
 
 
-class End(Enum):
+class FinalState(Enum):
     """The tap's final state."""
 
     TAP = "charged, once"
@@ -67,68 +67,68 @@ class End(Enum):
     NEVER_WAS = "nobody ever heard of it"
 
 
-RESOLUTION: Final[Mapping[Found, Mapping[Ending, End]]] = {
-    Found.NOTHING: dict.fromkeys(Ending, End.NEVER_WAS),
-    Found.READ: {
-        Ending.SAME_ORDER: End.TAP,
-        Ending.OTHER_ORDER: End.ABORT,
-        Ending.CANCELLED: End.ABORT,
-        Ending.ELSEWHERE_SERVED: End.ABORT,
-        Ending.ELSEWHERE_NOT_SERVED: End.ABORT,
-        Ending.NEVER_BACK: End.UNKNOWN,
+RESOLUTION: Final[Mapping[CrashState, Mapping[FollowUp, FinalState]]] = {
+    CrashState.NOTHING: dict.fromkeys(FollowUp, FinalState.NEVER_WAS),
+    CrashState.READ: {
+        FollowUp.SAME_ORDER: FinalState.TAP,
+        FollowUp.OTHER_ORDER: FinalState.ABORT,
+        FollowUp.CANCELLED: FinalState.ABORT,
+        FollowUp.ELSEWHERE_SERVED: FinalState.ABORT,
+        FollowUp.ELSEWHERE_NOT_SERVED: FinalState.ABORT,
+        FollowUp.NEVER_BACK: FinalState.UNKNOWN,
     },
-    Found.WRITTEN: {
-        Ending.SAME_ORDER: End.TAP,
-        Ending.OTHER_ORDER: End.TAP,
-        Ending.CANCELLED: End.ABORT,
-        Ending.ELSEWHERE_SERVED: End.TAP,
-        Ending.ELSEWHERE_NOT_SERVED: End.ABORT,
-        Ending.NEVER_BACK: End.UNKNOWN,
+    CrashState.WRITTEN: {
+        FollowUp.SAME_ORDER: FinalState.TAP,
+        FollowUp.OTHER_ORDER: FinalState.TAP,
+        FollowUp.CANCELLED: FinalState.ABORT,
+        FollowUp.ELSEWHERE_SERVED: FinalState.TAP,
+        FollowUp.ELSEWHERE_NOT_SERVED: FinalState.ABORT,
+        FollowUp.NEVER_BACK: FinalState.UNKNOWN,
     },
-    Found.COMMITTED: dict.fromkeys(Ending, End.TAP),
-    Found.OVER: dict.fromkeys(Ending, End.TAP),
+    CrashState.COMMITTED: dict.fromkeys(FollowUp, FinalState.TAP),
+    CrashState.OVER: dict.fromkeys(FollowUp, FinalState.TAP),
 }
-"""The table of docs/spec/tap.md, from the side of whoever looks at the counter."""
+"""The resolution table of docs/spec/tap.md, as observed at the checkout."""
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One order whose wristband is pulled away after so many bytes of the write, then held again.
+    """An order whose wristband write is torn after `torn_after` bytes, and then retried.
 
-    At operation `at` of the disk since the wristband came the power goes, or the disk begins to refuse everything;
-    where `at` is None, the power goes with the tear.
+    The power or the disk fails at disk operation `at`, counted from the wristband's arrival. If `at` is None, the power
+    fails at the tear.
     """
 
     torn_after: int
     at: int | None
     trouble: Fate | Error
-    ending: Ending
+    ending: FollowUp
     again_at: int | None = None
-    """The power goes once more: at this operation of the next life, in which the wristband is held again."""
+    """The disk operation of a second power cut, during the retry after the restart."""
 
 
 class Tap:
     """The execution of one case, from order to audit."""
 
-    def __init__(self, bar: Bar, evening: Evening, case: Case, *, lies_about_sync: bool = False) -> None:
+    def __init__(self, bar: Bar, evening: InitialState, case: Case, *, lies_about_sync: bool = False) -> None:
         self._bar, self._evening, self._case = bar, evening, case
         self._lies_about_sync = lies_about_sync
         self._band = EmulatedWristband("the wristband", evening.band.image)
         self._elsewhere = LogWriter(bar.other_bar)
         self._paid_elsewhere = 0
         self._tap_id = b""
-        self.found = Found.NOTHING
+        self.found = CrashState.NOTHING
         self.operations = 0
-        """How many operations of the disk the order took, if nothing ended it."""
+        """The number of disk operations of an uninterrupted order."""
         bar.screens.clear()
         self._insert(evening.disk)
 
     def play(self) -> Self:
-        """Everything, or an `AssertionError` that says what does not hold."""
+        """Run the case and assert the invariants."""
         self._bar.live(self._order)
         self._starts_again()
         if isinstance(self._case.trouble, Error):
-            # The disk refuses as before: nobody sells, and nothing is lost by trying.
+            # A start on a disk that still fails must neither sell nor lose data.
             self._bar.disk.failure = Failure(1, self._case.trouble, lasts=True)
             assert not self._bar.live(self._afterwards), "a store opened on a disk that takes no write"
             self._starts_again()
@@ -147,7 +147,7 @@ class Tap:
         self._bar.insert(Disk(found, seed=seed, lies_about_sync=self._lies_about_sync))
 
     def _starts_again(self) -> None:
-        """The power is back; or, after a disk that refused, another process starts on the same machine."""
+        """Reboot after a power cut, or restart only the process after a disk error."""
         disk, trouble = self._bar.disk, self._case.trouble
         if isinstance(trouble, Fate):
             disk.cut_power()
@@ -156,7 +156,7 @@ class Tap:
             self._insert(disk.next_process())
 
     async def _order(self, life: Life) -> None:
-        """A sale, a wristband that is pulled away, and held again."""
+        """Start a sale, tear the write and present the wristband again."""
         await life.types(NewOrder(Operation.SALE, SALE_MINOR))
         self._tap_id = life.terminal.machine.tap_id
         disk, before = self._bar.disk, self._bar.disk.operations
@@ -176,53 +176,53 @@ class Tap:
         await trio.sleep(AWAY_S)
         await life.holds(self._band)
 
-    # -- Afterwards ------------------------------------------------------------------------------------------------
+    # -- Recovery ---------------------------------------------------------------------------------------------------
 
     async def _afterwards(self, life: Life) -> None:
-        """What people do when the bar has power again."""
-        await trio.sleep(AWAY_S)  # the screen says what is open
+        """Perform the case's `FollowUp` after the restart."""
+        await trio.sleep(AWAY_S)  # Wait for the screen to show the open tap.
         self.found = self._what_is_left(life.left_open)
         match self._case.ending:
-            case Ending.NEVER_BACK:
+            case FollowUp.NEVER_BACK:
                 return
-            case Ending.CANCELLED:
+            case FollowUp.CANCELLED:
                 await life.types(Cancel())
-            case Ending.SAME_ORDER if self.found in {Found.NOTHING, Found.OVER}:
+            case FollowUp.SAME_ORDER if self.found in {CrashState.NOTHING, CrashState.OVER}:
                 await self._buy(life, SALE_MINOR)
-            case Ending.SAME_ORDER:
+            case FollowUp.SAME_ORDER:
                 assert isinstance(await life.holds(self._band), Green), "held again, it is paid"
-            case Ending.OTHER_ORDER:
+            case FollowUp.OTHER_ORDER:
                 await self._buy(life, OTHER_MINOR)
-            case Ending.ELSEWHERE_SERVED | Ending.ELSEWHERE_NOT_SERVED as ending:
+            case FollowUp.ELSEWHERE_SERVED | FollowUp.ELSEWHERE_NOT_SERVED as ending:
                 self._buy_elsewhere()
                 screen = await life.holds(self._band)
                 if isinstance(screen, Amber) and screen.notice is TapNotice.ASK_SERVED:
-                    await life.types(Served() if ending is Ending.ELSEWHERE_SERVED else NotServed())
-        # Whatever came of it, the guest is a guest like any other.
+                    await life.types(Served() if ending is FollowUp.ELSEWHERE_SERVED else NotServed())
+        # The wristband must remain usable after every outcome.
         await self._buy(life, LAST_MINOR)
 
     async def _buy(self, life: Life, amount_minor: int) -> None:
-        """An order and its green light; one that only says that the tap before was paid is not the one."""
+        """Complete a sale, tapping again if the first green screen only resolved the interrupted tap."""
         await life.types(NewOrder(Operation.SALE, amount_minor))
         screens = [await life.holds(self._band)]
         if isinstance(screens[0], Green) and screens[0].intent.tap_id == self._tap_id:
             screens.append(await life.holds(self._band))
         assert isinstance(screens[-1], Green) and screens[-1].intent.amount_minor == amount_minor, screens
 
-    def _what_is_left(self, left_open: Sequence[OpenIntent]) -> Found:
+    def _what_is_left(self, left_open: Sequence[OpenIntent]) -> CrashState:
         assert len(left_open) <= 1, "one order is one intent"
         if not left_open:
-            return Found.OVER if self._tap_id in shown_as_paid(self._bar.screens) else Found.NOTHING
+            return CrashState.OVER if self._tap_id in shown_as_paid(self._bar.screens) else CrashState.NOTHING
         assert left_open[0].intent.tap_id == self._tap_id
         if left_open[0].committed:
-            return Found.COMMITTED
+            return CrashState.COMMITTED
         _, view = self._shown()
         shows_written = view.sealed == left_open[0].intent.written
         assert shows_written or view.sealed == left_open[0].intent.witness, "it shows r or w, and nothing else"
-        return Found.WRITTEN if shows_written else Found.READ
+        return CrashState.WRITTEN if shows_written else CrashState.READ
 
     def _shown(self) -> tuple[ChipProfile, ValidWristband]:
-        """The wristband as another bar reads it."""
+        """Read the wristband at another bar."""
         elsewhere = CheckoutHardware(self._bar.machine, random.Random(1), lambda green: None)
         elsewhere.present(self._band)
         found = elsewhere.poll()
@@ -236,7 +236,7 @@ class Tap:
         return chip, view
 
     def _buy_elsewhere(self) -> None:
-        """A tap at another bar, which has not met this one."""
+        """Pay at another bar that has not synced with this one."""
         (chip, view), other = self._shown(), self._bar.other_bar
         order = (Operation.SALE, ELSEWHERE_MINOR)
         record = next_record(
@@ -248,41 +248,41 @@ class Tap:
         self._paid_elsewhere += ELSEWHERE_MINOR
         chip.write_slot(view.idle, written)
 
-    # -- The books -------------------------------------------------------------------------------------------------
+    # -- Audit ------------------------------------------------------------------------------------------------------
 
     async def _books(self, life: Life) -> None:
-        """What must hold of the set of entries, the wristband, and what was shown."""
+        """Assert that the entries, the wristband and the screens agree."""
         paid = shown_as_paid(self._bar.screens)
-        charged, given_up, ledger = self._entries(await read_all_logs(life.device))
+        charged, aborted, ledger = self._entries(await read_all_logs(life.device))
         assert len(charged) == len(set(charged)), "a tap is charged once"
-        assert not set(charged) & set(given_up), "what is charged is not given up"
+        assert not set(charged) & set(aborted), "what is charged is not given up"
         assert set(charged) == paid.keys(), "what was shown as paid is charged, and nothing else is"
 
         unknown = [one.intent.tap_id for one in life.left_open if not one.committed]
-        ends = {End.TAP: charged, End.ABORT: given_up, End.UNKNOWN: unknown}
-        end = next((end for end, tap_ids in ends.items() if self._tap_id in tap_ids), End.NEVER_WAS)
+        ends = {FinalState.TAP: charged, FinalState.ABORT: aborted, FinalState.UNKNOWN: unknown}
+        end = next((end for end, tap_ids in ends.items() if self._tap_id in tap_ids), FinalState.NEVER_WAS)
         assert end is RESOLUTION[self.found][self._case.ending], f"{self.found} ended as {end}"
-        assert unknown == ([self._tap_id] if end is End.UNKNOWN else []), "nothing else is left open"
+        assert unknown == ([self._tap_id] if end is FinalState.UNKNOWN else []), "nothing else is left open"
 
         _, view = self._shown()
         account = ledger.account(view.record.card)
         assert not ledger.all_conflicts(), "nobody is accused"
         assert account.balance_minor == START_MINOR - sum(paid.values()) - self._paid_elsewhere, "the ledger is right"
-        taken_in_vain = SALE_MINOR if self.found is Found.WRITTEN and end is not End.TAP else 0
+        taken_in_vain = SALE_MINOR if self.found is CrashState.WRITTEN and end is not FinalState.TAP else 0
         assert view.record.balance == account.balance_minor - taken_in_vain, "the wristband shows what is left"
 
     def _entries(self, own: Mapping[bytes, list[bytes]]) -> tuple[list[bytes], list[bytes], WristbandsView]:
-        """Tap ids charged and given up at this bar since the doors opened, and the ledger with the other bar's."""
-        ledger, charged, given_up = WristbandsView(), list[bytes](), list[bytes]()
+        """Return this case's charged and aborted tap ids, and a view of both bars' logs."""
+        ledger, charged, aborted = WristbandsView(), list[bytes](), list[bytes]()
         for log_id, log in [*own.items(), (self._elsewhere.log_id, self._elsewhere.entries)]:
-            run = validate_batch(log_id, log)  # unbroken from its genesis on, or an error
+            run = validate_batch(log_id, log)  # Raises if the hash chain is broken.
             ledger.open_log(log_id, parse_genesis(log[0], self._bar.enrolled.venue.root))
             ledger.fold(run)
             if log_id in own.keys() - self._evening.logs:
                 entries = [decode_entry(entry) for entry in log]
                 charged += [decode_tap(entry.body).tap_id for entry in entries if entry.kind == Kind.TAP]
-                given_up += [decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT]
-        return charged, given_up, ledger
+                aborted += [decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT]
+        return charged, aborted, ledger
 
 
 def shown_as_paid(screens: Sequence[Screen]) -> dict[bytes, int]:

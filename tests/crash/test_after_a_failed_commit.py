@@ -1,4 +1,4 @@
-"""After a failed commit nothing more is written by that process, and it ends with an exit code of its own."""
+"""After a failed commit, the process stops writing and exits with a dedicated code."""
 
 from __future__ import annotations
 
@@ -24,7 +24,6 @@ from tests.system.processes import APPENDER, LOOPBACK, Enrolled
 
 
 def fail_once(disk: Disk) -> None:
-    """The next operation of the disk fails, and only that."""
     disk.failure = Failure(disk.operations + 1, Error.EIO)
 
 

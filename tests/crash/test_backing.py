@@ -26,7 +26,7 @@ _Result = TypeVar("_Result")
 STEP: Final = 4
 PUTS: Final = 6
 PAUSE_S: Final = REPLICA_SYNC_S / 2.5
-"""Between two arrivals, so that some are synced together and some alone."""
+"""Interval between batches, chosen so that only some share an fsync."""
 
 
 def _log(name: str) -> LogWriter:
@@ -40,7 +40,7 @@ LOGS: Final = (_log("bar A"), _log("bar B"))
 
 
 async def at_once(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
-    """Instead of a thread: so that a mock clock moves, and a cut is at the same place each time."""
+    """Run inline instead of in a thread, so that the mock clock advances and power cuts are deterministic."""
     await trio.lowlevel.checkpoint()
     return work()
 
@@ -53,7 +53,7 @@ def write(store: BatchStore, log: LogWriter, first: int) -> None:
 
 
 class Life:
-    """One life of a replica that takes in two logs, bit by bit."""
+    """One process lifetime of a replica that ingests two logs in small batches."""
 
     def __init__(self, vfs: DiskVfs, path: Path, disk: Disk) -> None:
         self.said: Heights = {}
@@ -89,7 +89,7 @@ class Life:
 
 
 def held_after(vfs: DiskVfs, path: Path, disk: Disk, fate: Fate) -> Heights:
-    """What is in the file when the power is back."""
+    """Return the log heights that survive a power cut."""
     vfs.insert(Disk(disk.after_power_cut(fate)))
     try:
         with closing(BatchStore(path, Durability.PROCESS, vfs=vfs.name)) as store:
@@ -100,7 +100,7 @@ def held_after(vfs: DiskVfs, path: Path, disk: Disk, fate: Fate) -> Heights:
 
 
 def lost(vfs: DiskVfs, directory: Path, fate: Fate, *, lies: bool = False) -> int:
-    """How many of all cuts, one before each operation of the disk, took something that was said to be kept."""
+    """Cut the power before each disk operation, and count the cuts that lose entries reported as durable."""
     losses = cut_at = 0
     while True:
         cut_at += 1

@@ -32,7 +32,7 @@ PAGE_BYTES: Final = 4096
 
 
 def outcome(directory: Path) -> str:
-    """What a start says: the stores as they were, or the name of the damaged one."""
+    """Open the stores. Return the name of a damaged one, or assert that their contents are unchanged."""
     expected = json.loads((FIXTURE / "expected.json").read_text(encoding="utf-8"))
     try:
         found = json.loads(json.dumps(describe(directory)))
@@ -86,11 +86,11 @@ def test_broken_chain_is_reported_although_sqlite_check_passes(tmp_path: Path, c
         describe(directory)
 
 
-# -- Setting aside -------------------------------------------------------------------------------------------------
+# -- Quarantine -----------------------------------------------------------------------------------------------------
 
 
 class Bar:
-    """A device on disk that sold five times and holds the log of another one."""
+    """A device on disk with five sales and a replica of another device's log."""
 
     def __init__(self, directory: Path) -> None:
         venue = Venue()
@@ -114,7 +114,7 @@ class Bar:
                 await device.append(Lane.MONEY, Kind.ABORT, bytes([number]))
 
     def start(self) -> int:
-        """How many entries it holds when it starts."""
+        """Open the device and return its entry count."""
 
         async def work() -> int:
             async with open_device(self.directory) as device:
@@ -256,7 +256,7 @@ def test_missing_own_store_is_reported_and_not_recreated(tmp_path: Path, left: b
 
 
 def test_power_cut_in_the_very_first_start_is_no_loss(tmp_path: Path) -> None:
-    """own.db may be there and empty before anything was ever said; its mark is not."""
+    """An empty own.db without its marker file has never published an entry."""
     bar = Venue().device("bar C", Role.READER).write_directory(tmp_path / "bar-c")
     (bar / OWN).touch()
     store = open_own_store(bar / OWN)

@@ -33,7 +33,7 @@ def default_vfs() -> Iterator[DiskVfs]:
 
 @dataclass
 class Bar:
-    """One reader, what it told people, and what its peers have seen of it."""
+    """A reader, with the taps that it approved and the entries that peers have seen."""
 
     vfs: DiskVfs
     device: EnrolledDevice
@@ -41,13 +41,13 @@ class Bar:
     band: Wristband
     lives: int = 0
     greens: set[bytes] = field(default_factory=set)
-    """Tap ids for which the light went green: their TAP entries must never be missing again."""
+    """Ids of approved taps, whose entries must never be lost."""
     shown: dict[tuple[bytes, int], bytes] = field(default_factory=dict)
 
     def live(self, disk: Disk, *, sells: bool = True) -> None:
         self.vfs.insert(disk)
         self.lives += 1
-        # The mark is on the real disk, where own.db is but an empty file for locks: it would say that own.db is gone.
+        # On the real disk, own.db is only an empty lock file, so the marker file would report it as lost.
         (self.directory / "own.db.made").unlink(missing_ok=True)
         try:
             trio.run(self._live, sells)
@@ -80,7 +80,7 @@ class Bar:
         assert not device.node.untrusted_from, "an honest device accuses itself"
 
     async def _show(self, device: Device) -> None:
-        """A peer takes everything that this device would send it now."""
+        """Read the device's own logs as a peer would, checking that no seq is reused."""
         for log_id in sorted(device.own_logs):
             (branch,) = device.node.frontier.logs[log_id].branches.values()
             entries = await device.read_entries(log_id, [Segment(0, 0, branch.head.seq)])

@@ -15,7 +15,7 @@ OLD, NEW = b"o" * 3 * FLASH_SECTOR_BYTES, b"n" * 3 * FLASH_SECTOR_BYTES
 
 
 def outcomes(fate: Fate, *, seeds: int = 200) -> list[bytes]:
-    """What a file may hold after a power cut: three sectors were old and synced, two writes made them new."""
+    """Sample a file's contents after a power cut, when two unsynced writes replaced three synced sectors."""
     found = []
     for seed in range(seeds):
         medium = Medium({"/file": OLD})
@@ -80,7 +80,7 @@ def test_truncation_that_was_not_synced_may_come_undone() -> None:
 
 
 def test_sync_that_failed_is_not_made_good_by_one_that_succeeds() -> None:
-    """As on Linux since ever: the error is told once, and the pages are clean."""
+    """As on Linux, fsync reports the error once and marks the pages clean."""
     kept = []
     for seed in range(20):
         disk = Disk({"/file": b""}, seed=seed, failure=Failure(2, Error.EIO))

@@ -22,7 +22,7 @@ from reader.program.warm_up import warm
 from reader.tap.commands import NewOrder
 from reader.tap.events import Green
 from reader.tap.venue_views import VenueViews
-from tests.crash.bar_lives import CARD_ID_KEY, EVENT, Bar, Life, before_doors
+from tests.crash.bar_lives import CARD_ID_KEY, EVENT, Bar, Life, prepare_venue
 
 
 @pytest.mark.proves("S2.8")
@@ -30,9 +30,9 @@ from tests.crash.bar_lives import CARD_ID_KEY, EVENT, Bar, Life, before_doors
 def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
     vfs: DiskVfs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, chip: Chip, verified: int, signed: int
 ) -> None:
-    """A small chip has a MAC where others have a signature; the tap and what was sold are signed for both."""
+    """Small chips use a MAC instead of a signature. The TAP and SALE entries are signed for every chip."""
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, chip)
+    evening = prepare_venue(bar, chip)
     asked: Sums[str] = Sums()
 
     def counted(name: str) -> None:
@@ -46,7 +46,7 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
         monkeypatch.setattr(nacl.bindings, name, primitive)
 
     async def sells_two(life: Life) -> None:
-        # The first opens this start's log, as a reader that warms up does before doors.
+        # The first sale opens the log, which warm-up does in production.
         history: Sums[Operation] = Sums()
         for amount in (100, 200):
             await life.types(NewOrder(Money.SALE, amount))
@@ -55,8 +55,8 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
             assert isinstance(await life.holds(evening.band), Green)
             history = Sums(bar.disk.history[before:])
         assert (asked["crypto_sign_open"], asked["crypto_sign"]) == (verified, signed)
-        # The intent before a byte of it is on the wristband, and the entry before the green light. What is forgotten
-        # afterwards, once the light was seen, is the third.
+        # One fsync saves the intent before the wristband write, one commits the entry before the green light, and one
+        # deletes the intent afterwards.
         assert history[Operation.SYNC] == 3
         assert history[Operation.READ] == 0, "a tap reads nothing from the disk"
 
@@ -66,7 +66,7 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
 
 
 def test_reader_warns_at_startup_if_limits_forbid_offline_payment(vfs: DiskVfs, tmp_path: Path) -> None:
-    """The first dry tap asks for a check, so there is no green one to say the time of."""
+    """The warm-up tap needs an online check, so there is no approved tap to time."""
     bar = Bar(vfs, tmp_path)
     nobody = ConfiguredLimits(offline_taps_max=0)
 

@@ -53,11 +53,11 @@ def test_store_of_a_newer_version_that_was_killed_keeps_every_byte_of_both_files
     assert all(before.values())
 
 
-# -- The trap of the retry -----------------------------------------------------------------------------------------
+# -- Retrying after a failed fsync ----------------------------------------------------------------------------------
 
 
 def killed_by_a_failed_commit(vfs: DiskVfs, path: Path) -> Disk:
-    """A machine on which a process died because the sync of a commit failed: the cache still shows what it wrote."""
+    """Return a disk whose page cache still has a commit for which fsync failed."""
     counting = vfs.insert(Disk())
     put_evidence(BatchStore(path, Durability.POWER_CUT, vfs=vfs.name))
     last_sync = max(number for number, done in enumerate(counting.history, 1) if done is Operation.SYNC)
@@ -69,7 +69,7 @@ def killed_by_a_failed_commit(vfs: DiskVfs, path: Path) -> Disk:
 
 
 def put_evidence(store: BatchStore) -> None:
-    """What a device does whenever it sees the double spend, also for the second time."""
+    """Store a proof idempotently, as a device does each time it detects the double spend."""
     try:
         with store.transaction():
             store.put_evidence(b"digest", CASE)
@@ -99,7 +99,7 @@ def test_retry_after_a_failed_commit_is_durable_because_opening_wrote_everything
 
 
 def test_retry_without_the_startup_checkpoint_is_lost(vfs: DiskVfs, tmp_path: Path) -> None:
-    """The controlled failure: a connection that is opened in any other way falls into the trap."""
+    """Negative control: a plain SQLite connection loses the retried write."""
     path = tmp_path / "own.db"
     again = vfs.insert(Disk(killed_by_a_failed_commit(vfs, path).medium))
     database = apsw.Connection(f"file:{path}?psow=0", flags=apsw.SQLITE_OPEN_URI | 2, vfs=vfs.name)

@@ -27,7 +27,7 @@ from mesh.views.register.voucher_number import make_voucher_number
 from reader.chips.timing import Chip
 from reader.payments.handler import Pay
 from reader.tap.events import Screen
-from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, Evening, Life, before_doors
+from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, InitialState, Life, prepare_venue
 
 AMOUNT_MINOR: Final = 1000
 PART_MINOR: Final = 300
@@ -37,15 +37,15 @@ VOUCHER: Final = make_voucher_number(CARD_MAC_KEY, 200, 7)
 
 @dataclass(frozen=True)
 class Kind:
-    """How the three parts follow each other."""
+    """A sequence of three payments and its expected totals."""
 
     ways: Callable[[EmulatedWristband], Sequence[ScriptedPayment]]
     by_band_minor: int
     in_cash_minor: int
     goes_back: bool = False
-    """Staff takes the sale back afterwards."""
+    """True if staff void the sale afterwards."""
     is_silent: bool = False
-    """The card terminal charges and does not say so."""
+    """True if the card terminal charges without responding."""
 
 
 KINDS: Final = {
@@ -67,17 +67,17 @@ KINDS: Final = {
 
 
 FIRST: Final = next(iter(KINDS))
-"""All of them take a minute."""
+"""Running every variant takes a minute."""
 
 
-class Story:
-    """One order from being rung up to the books, with a cut before the disk's operation `cut_at` of it."""
+class SplitPaymentRun:
+    """One order from entry to audit, with a power cut before disk operation `cut_at`."""
 
-    def __init__(self, bar: Bar, evening: Evening, kind: Kind) -> None:
+    def __init__(self, bar: Bar, evening: InitialState, kind: Kind) -> None:
         self.bar, self.evening, self.kind = bar, evening, kind
         self.band = EmulatedWristband("the wristband", evening.band.image)
         self.staff = SimCashier(CARD_ID_KEY, card_terminal=InstantCardTerminal(responds=lambda: not kind.is_silent))
-        self.staff.drawer.cash_minor = START_MINOR  # For what is on the wristband.
+        self.staff.drawer.cash_minor = START_MINOR  # The initial top-up.
         ways = kind.ways(self.band)
         self.todo = [ScriptedOrder(AMOUNT_MINOR, ways, PART_MINOR)]
         if kind.goes_back:
@@ -86,7 +86,7 @@ class Story:
         bar.screens.clear()
 
     def screens(self) -> list[Screen]:
-        """Those of all lives; the newest life's are the bar's once it is over."""
+        """The screens of all lives, including the running one."""
         return [*self.bar.screens, *(() if self.life is None else self.life.counter.screens)]
 
     async def staff_goes_on(self, life: Life) -> None:
@@ -106,7 +106,7 @@ class Story:
         return came_through
 
     def play(self, cut_at: int | None, fate: Fate, again_at: int | None = None) -> int:
-        """Returns how many operations the first life took."""
+        """Run the order to completion and return the number of disk operations in the first life."""
         came_through = self.lives(Disk(self.evening.disk, seed=cut_at or 0, cut_at=cut_at))
         operations = self.bar.disk.operations
         for cut in (again_at, None):
@@ -130,11 +130,11 @@ class Story:
 @pytest.mark.full
 def test_power_cut_at_any_operation_takes_no_part_twice_and_loses_none(vfs: DiskVfs, tmp_path: Path, name: str) -> None:
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, Chip.ISO_DEP)
-    operations = Story(bar, evening, KINDS[name]).play(None, Fate.DROPPED)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
+    operations = SplitPaymentRun(bar, evening, KINDS[name]).play(None, Fate.DROPPED)
     for cut in range(1, operations + 1):
         try:
-            Story(bar, evening, KINDS[name]).play(cut, FATES[cut % len(FATES)])
+            SplitPaymentRun(bar, evening, KINDS[name]).play(cut, FATES[cut % len(FATES)])
         except BaseException as error:
             error.add_note(f"cut before operation {cut} of {operations}, {FATES[cut % len(FATES)]}")
             raise

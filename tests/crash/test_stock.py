@@ -20,7 +20,7 @@ ORDERS = [ShopOrderRequest(f"web-{number}", "Bar A", "Beer", 2) for number in ra
 
 
 def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:
-    """An evening from its beginning, whatever of it was done before; `answers` are those that the shop has heard."""
+    """Run the idempotent workload from the start, appending the shop's responses to `answers`."""
     office, bar = Office(VENUE), Register(VENUE, "Bar A")
     office.deliver({("Bar A", 1): 5})
     ledger.accept(offered([office.log]))

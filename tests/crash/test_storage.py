@@ -17,7 +17,7 @@ from reader.program.disk_check import FREE_BYTES_MIN, POLL_INTERVAL_S
 from reader.tap.commands import NewOrder
 from reader.tap.events import Green, Red
 from reader.wristbands.authorisation import DeclineReason
-from tests.crash.bar_lives import START_MINOR, Bar, Evening, Life, before_doors
+from tests.crash.bar_lives import START_MINOR, Bar, InitialState, Life, prepare_venue
 
 WELL_S: Final = (0.001, 0.012)
 SLOW_S: Final = (0.5, 0.5)
@@ -30,14 +30,14 @@ def bar(vfs: DiskVfs, tmp_path: Path) -> Bar:
 
 
 @pytest.fixture
-def evening(bar: Bar) -> Evening:
-    made = before_doors(bar, Chip.ISO_DEP)
+def evening(bar: Bar) -> InitialState:
+    made = prepare_venue(bar, Chip.ISO_DEP)
     bar.insert(Disk(made.disk))
     return made
 
 
 async def refused(life: Life, band: EmulatedWristband) -> str:
-    """Ring an order up, hold the wristband, and return what staff reads; nothing may have happened to the wristband."""
+    """Assert that a sale is refused without changing the wristband, and return the message for staff."""
     before = band.image
     await life.types(NewOrder(Operation.SALE, SALE_MINOR))
     screen = await life.holds(band)
@@ -52,7 +52,7 @@ async def sold(life: Life, band: EmulatedWristband) -> None:
 
 
 @pytest.mark.proves("S1.17")
-def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening: Evening) -> None:
+def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening: InitialState) -> None:
     async def night(life: Life) -> None:
         await sold(life, evening.band)
         bar.machine.free_bytes = FREE_BYTES_MIN - 1
@@ -66,7 +66,7 @@ def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening
     assert bar.live(night)
 
 
-def test_tap_that_was_under_way_is_finished_on_full_storage(bar: Bar, evening: Evening) -> None:
+def test_tap_that_was_under_way_is_finished_on_full_storage(bar: Bar, evening: InitialState) -> None:
     async def night(life: Life) -> None:
         await life.types(NewOrder(Operation.SALE, SALE_MINOR))
         await life.holds(evening.band, TearPoint.WRITING, after_bytes=60)
@@ -78,10 +78,12 @@ def test_tap_that_was_under_way_is_finished_on_full_storage(bar: Bar, evening: E
 
 
 @pytest.mark.proves("S1.17")
-def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again(bar: Bar, evening: Evening) -> None:
+def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again(
+    bar: Bar, evening: InitialState
+) -> None:
     async def night(life: Life) -> None:
         bar.machine.sync_s = SLOW_S
-        await sold(life, evening.band)  # what could not be known is slow, and sold all the same
+        await sold(life, evening.band)  # The sale that reveals the slow disk still completes.
         said = await refused(life, evening.band)
         assert "too slow" in said and "Nothing was charged" in said and "another reader" in said
         bar.machine.sync_s = WELL_S
@@ -91,7 +93,7 @@ def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again
     assert bar.live(night)
 
 
-def test_storage_that_is_slow_from_the_start_takes_no_first_order(bar: Bar, evening: Evening) -> None:
+def test_storage_that_is_slow_from_the_start_takes_no_first_order(bar: Bar, evening: InitialState) -> None:
     bar.machine.sync_s = SLOW_S
 
     async def night(life: Life) -> None:
@@ -101,7 +103,7 @@ def test_storage_that_is_slow_from_the_start_takes_no_first_order(bar: Bar, even
     assert bar.live(night)
 
 
-def test_one_slow_write_refuses_nobody(bar: Bar, evening: Evening) -> None:
+def test_one_slow_write_refuses_nobody(bar: Bar, evening: InitialState) -> None:
     async def night(life: Life) -> None:
         bar.machine.sync_s = SLOW_S
         await life.device.write_own(lambda store: store.drop_intent(b"none"))
@@ -112,7 +114,7 @@ def test_one_slow_write_refuses_nobody(bar: Bar, evening: Evening) -> None:
 
 
 def test_too_many_open_taps_refuse_the_next_order_without_exiting(
-    bar: Bar, evening: Evening, monkeypatch: pytest.MonkeyPatch
+    bar: Bar, evening: InitialState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("reader.tap.machine.OPEN_INTENTS_MAX", 1)
     other = EmulatedWristband("another guest's", blank_image(b"serial 2"))
@@ -123,7 +125,7 @@ def test_too_many_open_taps_refuse_the_next_order_without_exiting(
         await life.types(NewOrder(Operation.SALE, SALE_MINOR))
         await life.holds(evening.band, TearPoint.WRITING, after_bytes=60)
         assert "unresolved" in await refused(life, other)
-        await sold(life, evening.band)  # which ends the tap that was open
+        await sold(life, evening.band)  # Resolves the open tap.
         await sold(life, other)
 
     assert bar.live(night)

@@ -15,44 +15,44 @@ import pytest
 
 from mesh.testing.disk import Disk, DiskVfs, Error, Fate
 from reader.chips.timing import Chip
-from tests.crash.bar_lives import Bar, Evening, before_doors, nothing
-from tests.crash.tap_cases import Case, Ending, Found, Tap
+from tests.crash.bar_lives import Bar, InitialState, nothing, prepare_venue
+from tests.crash.tap_cases import Case, CrashState, FollowUp, Tap
 from tests.tiers import first_is_quick
 
 SMALL: Final = Chip.NTAG215
 CHIPS: Final = {Chip.NTAG424: 106, SMALL: 24}
-"""Bytes that a tap writes to each."""
+"""Bytes written per tap."""
 EDGES: Final = [
     *((Chip.ISO_DEP, count) for count in (0, 42, 105)),
     *((Chip.NTAG424, count) for count in (1, 16, 64, 96, 106)),
     *((SMALL, count) for count in (0, 3, 12, 24)),
 ]
-"""Between two blocks or pages of the chip, at the ends of record and seal, and a few bytes in between."""
+"""Tear positions: block and page boundaries, the ends of the record and signature, and a few in between."""
 EVERY_BYTE: Final = [(chip, count) for chip, size in {**CHIPS, Chip.ISO_DEP: 106}.items() for count in range(size + 1)]
 FATES: Final = tuple(Fate)
-ENDINGS: Final = tuple(Ending)
+ENDINGS: Final = tuple(FollowUp)
 
-Doors: TypeAlias = Callable[[Chip], tuple[Bar, Evening]]
+Doors: TypeAlias = Callable[[Chip], tuple[Bar, InitialState]]
 
 
 @pytest.fixture
 def doors(vfs: DiskVfs, tmp_path: Path) -> Doors:
-    """A bar and a wristband of this chip, with money on it."""
+    """Return a factory for a reader and a funded wristband with the given chip."""
 
-    def opened(chip: Chip) -> tuple[Bar, Evening]:
+    def opened(chip: Chip) -> tuple[Bar, InitialState]:
         bar = Bar(vfs, tmp_path)
-        return bar, before_doors(bar, chip)
+        return bar, prepare_venue(bar, chip)
 
     return opened
 
 
-def operations(bar: Bar, evening: Evening) -> int:
-    """How many operations of the disk a tap takes whose wristband is held twice."""
-    return Tap(bar, evening, Case(10, 1_000, Fate.DROPPED, Ending.NEVER_BACK)).play().operations
+def operations(bar: Bar, evening: InitialState) -> int:
+    """Count the disk operations of a torn and retried tap."""
+    return Tap(bar, evening, Case(10, 1_000, Fate.DROPPED, FollowUp.NEVER_BACK)).play().operations
 
 
-def played(bar: Bar, evening: Evening, cases: Iterator[Case]) -> set[Found]:
-    """Play them all, and return what was found after the power cuts; a case that fails names itself."""
+def played(bar: Bar, evening: InitialState, cases: Iterator[Case]) -> set[CrashState]:
+    """Run the cases and return the states found after their power cuts."""
     found = set()
     for case in cases:
         try:
@@ -70,7 +70,7 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_an_edge_end_as_the_tab
 ) -> None:
     bar, evening = doors(chip)
     cuts: Sequence[int | None] = [None, *range(1, operations(bar, evening) + 2)]
-    turn = EDGES.index((chip, torn_after))  # so that over all edges each cut meets every ending
+    turn = EDGES.index((chip, torn_after))  # Rotate, so that each cut is combined with every ending.
     found = played(
         bar,
         evening,
@@ -79,7 +79,7 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_an_edge_end_as_the_tab
             for number, cut in enumerate(cuts)
         ),
     )
-    assert found >= {Found.NOTHING, Found.WRITTEN, Found.COMMITTED, Found.OVER}
+    assert found >= {CrashState.NOTHING, CrashState.WRITTEN, CrashState.COMMITTED, CrashState.OVER}
 
 
 @pytest.mark.proves("S1.17", "B5")
@@ -88,10 +88,7 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_an_edge_end_as_the_tab
 def test_power_cut_again_at_any_operation_while_the_tap_is_finished_ends_as_the_table_says(
     doors: Doors, chip: Chip, written: int
 ) -> None:
-    """The wristband was written, the sale is not booked; the power goes again as the bar opens and finishes it.
-
-    Every second operation with one chip, and the others with the other.
-    """
+    """The power fails between write and commit, and again during recovery. The two chips alternate operations."""
     bar, evening = doors(chip)
     bar.insert(Disk(evening.disk))
     assert bar.live(nothing)
@@ -100,7 +97,7 @@ def test_power_cut_again_at_any_operation_while_the_tap_is_finished_ends_as_the_
         Case(written, None, FATES[again % len(FATES)], ENDINGS[again % len(ENDINGS)], again_at=again)
         for again in range(1 + (chip is SMALL), opening + operations(bar, evening) + 2, 2)
     )
-    assert played(bar, evening, cases) >= {Found.WRITTEN, Found.COMMITTED, Found.OVER}
+    assert played(bar, evening, cases) >= {CrashState.WRITTEN, CrashState.COMMITTED, CrashState.OVER}
 
 
 @pytest.mark.proves("S1.17")
@@ -111,10 +108,10 @@ def test_disk_that_fails_at_any_operation_of_a_tap_and_after_a_restart_loses_not
 ) -> None:
     bar, evening = doors(Chip.ISO_DEP)
     cases = (Case(60, at, error, ENDINGS[at % len(ENDINGS)]) for at in range(1, operations(bar, evening) + 1))
-    assert played(bar, evening, cases) >= {Found.WRITTEN, Found.COMMITTED}
+    assert played(bar, evening, cases) >= {CrashState.WRITTEN, CrashState.COMMITTED}
 
 
-# -- The same everywhere -----------------------------------------------------------------------------------------------
+# -- Exhaustive sweeps ----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.soak
@@ -128,10 +125,10 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_any_byte_end_as_the_ta
         Case(torn_after, cut, FATES[(number + torn_after) % len(FATES)], ending)
         for number, (cut, ending) in enumerate(product(cuts, ENDINGS))
     )
-    assert len(played(bar, evening, cases)) >= len(Found) - 1
+    assert len(played(bar, evening, cases)) >= len(CrashState) - 1
 
 
-# -- The controlled failure: a sweep that finds nothing where there is something to find proves nothing ----------------
+# -- Negative control: the sweep must detect a known fault ----------------------------------------------------------
 
 
 @pytest.mark.full
@@ -141,7 +138,7 @@ def test_sweep_finds_what_a_disk_that_lies_about_sync_has_lost(doors: Doors) -> 
     broken = 0
     for cut in cuts:
         try:
-            Tap(bar, evening, Case(60, cut, Fate.DROPPED, Ending.CANCELLED), lies_about_sync=True).play()
+            Tap(bar, evening, Case(60, cut, Fate.DROPPED, FollowUp.CANCELLED), lies_about_sync=True).play()
         except (AssertionError, BaseExceptionGroup):
             broken += 1
     assert broken > len(cuts) // 2

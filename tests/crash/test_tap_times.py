@@ -16,17 +16,17 @@ from reader.chips.timing import Chip
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Green, TapNotice
 from reader.tap.latency_recorder import LatencyRecorder
-from tests.crash.bar_lives import Bar, Life, before_doors
+from tests.crash.bar_lives import Bar, Life, prepare_venue
 
 WAIT_US = 2_000
 ASKED = 5
-"""The views, in a tap: when the wristband was read, and after intent, write, read back and commit."""
+"""View queries per tap: after the read, the intent, the write, the read-back and the commit."""
 
 
 @pytest.mark.proves("S2.10")
 def test_torn_tap_is_recorded_as_unfinished_with_its_stages(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, Chip.ISO_DEP)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
         await life.types(NewOrder(Operation.SALE, 100))
@@ -45,7 +45,7 @@ def test_torn_tap_is_recorded_as_unfinished_with_its_stages(vfs: DiskVfs, tmp_pa
 @pytest.mark.proves("S2.10")
 def test_tap_awaiting_an_online_check_is_recorded_as_unfinished(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, Chip.ISO_DEP)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
         for _ in range(DEFAULT_VELOCITY_TAPS):
@@ -64,9 +64,9 @@ def test_tap_awaiting_an_online_check_is_recorded_as_unfinished(vfs: DiskVfs, tm
 
 @pytest.mark.proves("S2.14")
 def test_tap_records_its_wait_for_the_views(vfs: DiskVfs, tmp_path: Path) -> None:
-    """Whoever takes in entries, or verifies what a receipt covers, holds the views; they answered nobody meanwhile."""
+    """Ingestion and acknowledgement verification hold the views' lock, which delays a tap."""
     bar, clock_us = Bar(vfs, tmp_path), [0]
-    evening = before_doors(bar, Chip.ISO_DEP)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
 
     class HeldByOthers(nullcontext[None]):
         def __enter__(self) -> None:

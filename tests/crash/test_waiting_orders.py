@@ -13,14 +13,14 @@ from reader.tap.commands import NewOrder, VoidLastSale
 from reader.tap.events import Balance, Green, TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
 from tests.counter import greens, notices
-from tests.crash.bar_lives import ANSWER_S, START_MINOR, Bar, Life, before_doors
+from tests.crash.bar_lives import ANSWER_S, START_MINOR, Bar, Life, prepare_venue
 
 LYING_S = 3.0
 
 
 def test_wristband_that_has_paid_leaves_the_reader_before_it_pays_the_next_order(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, Chip.ISO_DEP)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
         seen = life.counter.screens
@@ -51,7 +51,7 @@ def test_wristband_that_has_paid_leaves_the_reader_before_it_pays_the_next_order
 
 def test_order_whose_guest_is_gone_leaves_the_screen_by_itself(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
-    evening = before_doors(bar, Chip.ISO_DEP)
+    evening = prepare_venue(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
         await life.types(NewOrder(Operation.SALE, 900))

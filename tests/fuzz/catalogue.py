@@ -1,4 +1,4 @@
-"""All targets by name, where their corpora are, and what one input costs."""
+"""The registry of fuzz targets, their corpora, and cost measurement."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ _OURS: Final = tuple(str(Path(__file__).parents[2] / package) for package in ("m
 
 
 def corpus_of(name: str) -> Path:
-    """The directory of the committed inputs of a target."""
+    """Return the directory of a target's committed inputs."""
     return CORPUS / name.replace(" ", "_")
 
 
 def inputs_of(name: str) -> list[bytes]:
-    """What is valid, and every committed input, in an order that does not depend on the file system."""
+    """Return a target's seed inputs and committed corpus, in a deterministic order."""
     return [*TARGETS[name].valid, *(path.read_bytes() for path in sorted(corpus_of(name).glob("*")))]
 
 
 @dataclass(frozen=True)
 class Cost:
-    """What one input cost: lines of our Python that ran, and the most bytes that were allocated at once."""
+    """The cost of one input: executed lines of production code, and peak allocated bytes."""
 
     steps: int
     memory: int
 
     def over(self, target: Target, size: int) -> str | None:
-        """Which bound is broken by an input of `size` bytes, if one is."""
+        """Describe the bound that an input of `size` bytes exceeded, or return None."""
         steps_max = target.steps_base + target.steps_per_byte * size
         memory_max = target.memory_base + target.memory_per_byte * size
         if self.steps > steps_max:
@@ -55,7 +55,7 @@ class _Steps:
         self.count = 0
 
     def trace(self, frame: FrameType, event: str, argument: Any) -> Any:
-        """Count lines of our packages only; what a library does in Python is left out, as what it does in C is."""
+        """Trace only tapmesh's packages, not libraries."""
         return self._line if frame.f_code.co_filename.startswith(_OURS) else None
 
     def _line(self, frame: FrameType, event: str, argument: Any) -> Any:
@@ -74,7 +74,7 @@ def _counted(steps: _Steps) -> Iterator[None]:
 
 
 def cost(target: Target, data: bytes) -> Cost:
-    """Check the invariant on one input and say what it cost."""
+    """Check the invariant on one input and return its cost."""
     steps = _Steps()
     tracemalloc.start()
     try:

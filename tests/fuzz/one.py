@@ -1,13 +1,13 @@
-"""Targets under Atheris, each in a process of its own: libFuzzer takes the process over and ends it.
+"""The Atheris worker of `tools.fuzz`. Each target gets a process, because libFuzzer never returns.
 
 ::
 
     python -m tests.fuzz.one TARGET [corpus ...] [-libfuzzer_option=...]
-    python -m tests.fuzz.one --each 2        # two at a time; for each line of the standard input a line of the output
-    line   = JSON [target, options, file for what it prints]
-    answer = JSON [target, exit code, seconds]
+    python -m tests.fuzz.one --each 2        # two at a time
+    stdin line  = JSON [target, options, log file]
+    stdout line = JSON [target, exit code, seconds]
 
-`tools.fuzz` starts it. Instrumenting what is imported takes seconds, so with `--each` it is done once, for all targets.
+Instrumenting the imports takes seconds, so `--each` does it once and forks for each target.
 """
 
 from __future__ import annotations
@@ -26,30 +26,30 @@ from typing import Final
 import atheris
 
 ADDRESS_SPACE_BYTES_MAX: Final = 3 * 1024**3
-"""Far above what any input may cost: a loop that allocates for ever ends here, and not in the machine's memory."""
+"""Stops runaway allocation before it exhausts the machine. Far above any input's memory bound."""
 
 
 def instrumented() -> ModuleType:
-    """The catalogue of targets, imported so that libFuzzer sees which branches an input takes."""
+    """Import the target registry with coverage instrumentation."""
     with atheris.instrument_imports(include=["mesh", "gateway", "reader"]):
         return importlib.import_module("tests.fuzz.catalogue")
 
 
 def fuzz(catalogue: ModuleType, slug: str, options: Sequence[str]) -> None:
-    """Does not return: the process ends with code 0, or with a traceback and a file of the input that failed."""
+    """Fuzz one target and exit the process. A failure prints a traceback and saves the input."""
     target, check = catalogue.TARGETS[slug.replace("_", " ")], catalogue.check
-    # libFuzzer starts its first argument again when it makes a corpus smaller.
-    again = f"{sys.executable} -m tests.fuzz.one {slug}"
-    atheris.Setup([again, f"-max_len={target.bytes_max}", *options], lambda data: check(target, data))
+    # libFuzzer executes argv[0] when it minimises a corpus.
+    command = f"{sys.executable} -m tests.fuzz.one {slug}"
+    atheris.Setup([command, f"-max_len={target.bytes_max}", *options], lambda data: check(target, data))
     atheris.Fuzz()
 
 
-def fuzz_each(at_once: int) -> None:
-    """Fork for each line of the standard input, as the module's docstring says."""
+def fuzz_each(jobs: int) -> None:
+    """Fork a worker for each request on stdin."""
     catalogue = instrumented()
     running: dict[int, tuple[str, float]] = {}
 
-    def tell_next_end() -> None:
+    def report_next_exit() -> None:
         pid, status = os.wait()
         slug, begun = running.pop(pid)
         ended = [slug, os.waitstatus_to_exitcode(status), round(time.monotonic() - begun, 1)]
@@ -57,18 +57,18 @@ def fuzz_each(at_once: int) -> None:
         sys.stdout.flush()
 
     for line in sys.stdin:
-        slug, options, said = json.loads(line)
-        if len(running) == at_once:
-            tell_next_end()
+        slug, options, log_path = json.loads(line)
+        if len(running) == jobs:
+            report_next_exit()
         pid = os.fork()
         if not pid:
-            with Path(said).open("wb") as file:
+            with Path(log_path).open("wb") as file:
                 os.dup2(file.fileno(), sys.stdout.fileno())
                 os.dup2(file.fileno(), sys.stderr.fileno())
             fuzz(catalogue, slug, options)
         running[pid] = slug, time.monotonic()
     while running:
-        tell_next_end()
+        report_next_exit()
 
 
 if __name__ == "__main__":

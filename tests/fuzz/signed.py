@@ -1,6 +1,6 @@
-"""Fuzzing below hashes and signatures: the bytes get a good signature or a right checksum, and then go to the parser.
+"""Fuzz targets that add a valid signature or checksum to the input before parsing it.
 
-What is found here an enrolled device can do, or, for certificates, the authority's own mistakes.
+They model a malicious enrolled device or, for certificates, a faulty authority.
 """
 
 from __future__ import annotations
@@ -49,18 +49,18 @@ def _der(tag: int, content: bytes) -> bytes:
 
 
 def certificate_of(tbs: bytes, key: Ed25519PrivateKey) -> bytes:
-    """An X.509 certificate whose signed part is `tbs`, whatever that is."""
+    """Wrap arbitrary bytes as the to-be-signed part of an X.509 certificate."""
     return _der(0x30, tbs + _ED25519 + _der(0x03, b"\x00" + key.sign(tbs)))
 
 
 def tbs_of(certificate: bytes) -> bytes:
-    """What `certificate_of` was made from: the signed part of a certificate with a signature of 64 bytes."""
+    """Invert `certificate_of`, assuming a 64-byte signature."""
     start = 2 if certificate[1] < 128 else 2 + (certificate[1] & 0x7F)
     return certificate[start : len(certificate) - len(_ED25519) - 67]
 
 
 def reread_certificate(data: bytes) -> bytes:
-    """What the authority signs by mistake, or a later version of it on purpose."""
+    """Parse a certificate from a faulty or newer authority."""
     certificate = parse_device_certificate(certificate_of(data, _AUTHORITY), VENUE.root)
     log_key, _ = decode_binding(encode_binding(certificate.log_key, certificate.roles))
     assert log_key != certificate.link_key
@@ -80,7 +80,7 @@ def _payloads(data: bytes) -> list[bytes]:
 
 
 def reread_fork(data: bytes) -> bytes:
-    """Two payloads of one log, each with its author's signature: only what they say can be wrong."""
+    """Verify a fork proof made of two correctly signed payloads."""
     payloads = _payloads(data)
     first, second = sorted((resigned(BAR_A, payload) for payload in payloads), key=entry_id)
     proof = check_fork_proof(encode([A[0], first, second]), VENUE.root)
@@ -89,7 +89,7 @@ def reread_fork(data: bytes) -> bytes:
 
 
 def reread_case(data: bytes) -> bytes:
-    """Two payloads, one signed by each bar."""
+    """Verify a double-spend proof made of two payloads, one signed by each bar."""
     payloads = _payloads(data)
     devices: tuple[tuple[bytes, EnrolledDevice], ...] = ((A[0], BAR_A), (B[0], BAR_B))
     pairs = [(genesis, resigned(bar, payload)) for (genesis, bar), payload in zip(devices, payloads, strict=True)]
@@ -107,7 +107,7 @@ def reread_receipt(data: bytes) -> bytes:
 
 
 def reread_request(data: bytes) -> bytes:
-    """A name, asked for by a device that holds both keys."""
+    """Parse a correctly signed enrolment request with an arbitrary device name."""
     try:
         name = data.decode()
     except UnicodeDecodeError as error:
@@ -123,7 +123,7 @@ def reread_request(data: bytes) -> bytes:
 
 
 def reread_slots(data: bytes) -> bytes:
-    """Two slots as a chip answers them; the first byte says which of them get the seal of an enrolled reader."""
+    """Parse two chip slots. The first byte selects which of them an enrolled device signs."""
     if not data:
         raise NotCanonical("no slots")
     middle = 1 + SIGNED_RECORD_BYTES
@@ -146,7 +146,7 @@ def reread_slots(data: bytes) -> bytes:
 
 
 def reread_counted(data: bytes) -> bytes:
-    """A tap's body under every rule: it counts, or there is a reason; and what counts is a well-formed body."""
+    """Validate a tap body. An accepted body must be well-formed."""
     read = read_tap(data, _AUTHOR, entry_id=bytes(32), log=0, seq=1)
     if isinstance(read, ValidTap):
         assert decode_tap(data).encode() == data
@@ -155,7 +155,7 @@ def reread_counted(data: bytes) -> bytes:
 
 
 def reread_shown(data: bytes) -> bytes:
-    """Any body under any kind can be shown to people; the first byte is the kind."""
+    """Format an arbitrary entry body for display. The first byte is the kind."""
     kind = data[0] if data else 0
     entry = decode_entry(
         resigned(
@@ -168,7 +168,7 @@ def reread_shown(data: bytes) -> bytes:
 
 
 def change_of(data: bytes, chunk_type: int = 1) -> bytes:
-    """A chunk of Automerge with the right checksum; its length is the author's to lie about."""
+    """Build an Automerge chunk with a valid checksum and an arbitrary length field."""
     content = bytes([chunk_type]) + data
     return _MAGIC + hashlib.sha256(content).digest()[:4] + content
 
@@ -180,7 +180,7 @@ def reread_change(data: bytes) -> bytes:
 
 
 def reread_document(data: bytes) -> bytes:
-    """A change of a manager whose log id is whatever actor the change names, beside a document that is in order."""
+    """Apply a change to a valid configuration, as a manager whose log id matches the change's actor."""
     view = VenueConfigView()
     view.fold(_MANAGERS_LOG, 1, b"first", {Role.MANAGER}, _FIRST)
     raw = change_of(data)
@@ -227,4 +227,3 @@ SIGNED: Final = {
     "change": Target(reread_change, (_FIRST[9:], _SECOND[9:]), bytes_max=2048),
     "venue document": Target(reread_document, (_FIRST[9:], _SECOND[9:]), bytes_max=1024, share=1),
 }
-"""Bytes below a hash or a signature."""

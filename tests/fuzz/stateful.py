@@ -1,7 +1,7 @@
-"""Fuzzing what has a memory: a link's session in any chunks, and a node that two peers talk to in any order.
+"""Stateful fuzz targets, which interpret the input as a script.
 
-The bytes are a script. A session must say the same whatever the chunks were; a node must raise nothing, keep what it
-holds of a liar bounded, hold no entry that nobody signed, and accuse no log that did not fork.
+A session must decode the same messages however its stream is fragmented. A node with two hostile peers must never
+raise, exceed its bounds, store an unsigned entry or report a fork that does not exist.
 """
 
 from __future__ import annotations
@@ -41,19 +41,19 @@ from tests.vectors.make import BAR_A, BAR_B, COURIER, STRANGER, VENUE, messages
 _HELLO: Final = encode_message(Hello(VENUE.root.venue_id, "north", bytes(32)))
 
 
-# -- A session in any chunks -------------------------------------------------------------------------------------------
+# -- Session with arbitrary fragmentation ---------------------------------------------------------------------------
 
 
 @dataclass
-class _Heard:
+class _Decoded:
     messages: list[Message] = field(default_factory=list)
     error: type[PeerError] | None = None
     left: int = 0
 
 
-def _listen(stream: bytes, sizes: bytes) -> _Heard:
-    """Feed a session chunk by chunk, `sizes` over and over; stop at an error or a bye, as a link does."""
-    session, heard, at, turn = Session(VENUE.root.venue_id), _Heard(), 0, 0
+def _feed_session(stream: bytes, sizes: bytes) -> _Decoded:
+    """Feed a session, cycling through the fragment `sizes`, until an error or a `Bye`."""
+    session, heard, at, turn = Session(VENUE.root.venue_id), _Decoded(), 0, 0
     while at < len(stream) and session.state is not SessionState.CLOSED:
         size = sizes[turn % len(sizes)] + 1
         wanted = session.wanted_bytes
@@ -74,10 +74,10 @@ def _listen(stream: bytes, sizes: bytes) -> _Heard:
 
 
 def reread_session(data: bytes) -> bytes:
-    """First byte: how many chunk sizes follow; then the stream."""
+    """Parse a count byte, that many fragment sizes, and then the stream."""
     count = data[0] % 16 if data else 0
     sizes, stream = data[1 : 1 + count] or b"\xff", data[1 + count :]
-    heard, byte_by_byte = _listen(stream, sizes), _listen(stream, b"\x00")
+    heard, byte_by_byte = _feed_session(stream, sizes), _feed_session(stream, b"\x00")
     assert heard.error is byte_by_byte.error or Bye in map(type, byte_by_byte.messages)
     said = b"".join(map(encode_message, byte_by_byte.messages))
     assert stream.startswith(said)
@@ -89,7 +89,7 @@ def reread_session(data: bytes) -> bytes:
     return data
 
 
-# -- A node that two peers talk to -------------------------------------------------------------------------------------
+# -- Node with two peers --------------------------------------------------------------------------------------------
 
 _STRANGERS_LOG: Final = LogWriter(STRANGER)
 _LOGS: Final = (WORLD.bar_a, WORLD.fork, WORLD.bar_b, WORLD.till, WORLD.earlier, _STRANGERS_LOG)
@@ -99,11 +99,10 @@ _OWN: Final = LogWriter(COURIER)
 _OWN.append(40_001, b"own")
 _PEERS: Final = (BAR_A.certificate, BAR_B.certificate)
 _LINKS_MAX: Final = 40
-"""Links that one script opens."""
 
 
 class _Script:
-    """Reads numbers off the input; past its end everything is zero."""
+    """Reads numbers from the input, and zeros once it is exhausted."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -122,8 +121,8 @@ class _Script:
         return self._data[self._at - size : self._at]
 
 
-class _Theatre:
-    """A node, its store, and what it asked for."""
+class _NodeDriver:
+    """A node with its store and pending effects."""
 
     def __init__(self) -> None:
         self.node = Node(COURIER.certificate, VENUE.root, "north")
@@ -238,37 +237,37 @@ def _message(script: _Script) -> Message:
 
 
 def reread_node(data: bytes) -> bytes:
-    """One byte says what happens next, those after it the details."""
-    script, stage = _Script(data), _Theatre()
-    stage.open(0)
+    """Run a script in which each opcode byte is followed by its operands."""
+    script, driver = _Script(data), _NodeDriver()
+    driver.open(0)
     while not script.over:
         match script.byte() % 10:
             case 0 | 1 | 2 | 3:
-                link = script.byte() % (stage.opened + 1)
-                stage.post(events.Received(link, encode_message(_message(script))))
+                link = script.byte() % (driver.opened + 1)
+                driver.post(events.Received(link, encode_message(_message(script))))
             case 4:
-                stage.now += script.byte() / 32
-                stage.post(events.Tick())
+                driver.now += script.byte() / 32
+                driver.post(events.Tick())
             case 5:
-                stage.answer()
+                driver.answer()
             case 6:
-                stage.locate(script.byte())
+                driver.locate(script.byte())
             case 7:
-                stage.open(script.byte() % len(_PEERS))
+                driver.open(script.byte() % len(_PEERS))
             case 8:
-                link = script.byte() % (stage.opened + 1)
-                if stage.links.pop(link, None) is not None:
-                    stage.post(events.LinkDown(link))
+                link = script.byte() % (driver.opened + 1)
+                if driver.links.pop(link, None) is not None:
+                    driver.post(events.LinkDown(link))
             case _:
                 if script.byte() % 2:
-                    stage.append()
+                    driver.append()
                 else:
                     body = encode([script.byte() % 11, script.take(script.byte() % 40)])
-                    stage.post(events.Received(script.byte() % 3, len(body).to_bytes(4, "big") + body))
-    while stage.questions:
-        stage.answer()
-    ids = {entry_id(entry) for entry in stage.store.everything()}
-    assert len(ids) == len(stage.store.everything())
+                    driver.post(events.Received(script.byte() % 3, len(body).to_bytes(4, "big") + body))
+    while driver.questions:
+        driver.answer()
+    ids = {entry_id(entry) for entry in driver.store.everything()}
+    assert len(ids) == len(driver.store.everything())
     return data
 
 
@@ -310,4 +309,3 @@ STATEFUL: Final = {
         share=1,
     ),
 }
-"""Bytes as a script of what happens one after the other."""

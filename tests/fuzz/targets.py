@@ -1,11 +1,10 @@
-"""What is fuzzed: every function that reads bytes from outside, one row each.
+"""Fuzz targets: one for each function that parses untrusted bytes.
 
-The invariant, for every target: **any bytes either parse to something that re-encodes to the same bytes, or raise
-`PeerError`, in bounded time and memory.** Time is steps (lines of our Python run), memory is bytes allocated: both are
-counted, so that a bound means the same on every machine. What a library does in C is bounded by what it allocates.
+The invariant: **any input either round-trips to the same bytes or raises `PeerError`, in bounded time and memory.**
+Time is counted in executed lines and memory in allocated bytes, so the bounds are machine-independent. Native library
+code is bounded only by its allocations.
 
-Hashes, checksums and signatures stop a fuzzer at the door, so some targets take the bytes *below* them and put the
-right hash or a good signature on top (`tests.fuzz.signed`): an enrolled device that turned bad can do that too.
+A fuzzer cannot guess hashes or signatures, so the targets in `tests.fuzz.signed` add valid ones.
 """
 
 from __future__ import annotations
@@ -115,11 +114,11 @@ CASE: Final = make_proof(VENUE.root, [(A[0], A[1]), (B[0], B[1])]).data
 
 @dataclass(frozen=True)
 class Target:
-    """One reader of bytes. `reread` parses, and returns what the result encodes to; it may raise `PeerError` only."""
+    """A parser under test. `reread` decodes and re-encodes its input, and may raise only `PeerError`."""
 
     reread: Callable[[bytes], bytes]
     valid: tuple[bytes, ...]
-    """Inputs that parse: where fuzzing begins."""
+    """Valid seed inputs."""
     bytes_max: int = 4096
     """Longest input that the fuzzer tries."""
     steps_base: int = 4_000
@@ -127,11 +126,11 @@ class Target:
     memory_base: int = 256 * 1024
     memory_per_byte: int = 256
     share: int = 4
-    """How much of the inputs this target gets, in relation to the others: slow ones get less."""
+    """Relative share of the input budget. Slow targets get less."""
 
 
 def check(target: Target, data: bytes) -> None:
-    """The invariant, without its bounds."""
+    """Check the round-trip invariant, without measuring cost."""
     try:
         again = target.reread(data)
     except PeerError:
@@ -140,14 +139,14 @@ def check(target: Target, data: bytes) -> None:
 
 
 def entry_bytes(entry: Entry) -> bytes:
-    """An entry put together again from its fields."""
+    """Re-encode an entry from its fields."""
     log_id = entry.log_id if entry.seq else b""
     payload = encode([1, log_id, entry.seq, entry.prev, entry.time_ms, entry.kind, entry.body])
     return payload + entry.data[-SIGNATURE_BYTES:]
 
 
 def reread_run(data: bytes) -> bytes:
-    """The first byte is how many entries there are said to be."""
+    """The first byte is the claimed entry count."""
     entries = split_batch(data[0] if data else 0, data[1:])
     log_id = entry_id(entries[0])[:LOG_ID_BYTES] if decode_entry(entries[0]).seq == 0 else LOG_ID
     run = validate_batch(log_id, entries)
@@ -202,7 +201,7 @@ def reread_answer(data: bytes) -> bytes:
 
 
 def reread_binding(data: bytes) -> bytes:
-    """Role names of later versions grant nothing, so only what is known comes back."""
+    """Unknown roles of later versions are ignored, so only known roles round-trip."""
     log_key, roles = decode_binding(data)
     if encode_binding(log_key, roles) == data:
         return data
@@ -213,12 +212,12 @@ def reread_binding(data: bytes) -> bytes:
 
 
 def reread_settlement_answer(data: bytes) -> bytes:
-    """The first byte is how many runs the answer is for."""
+    """The first byte is the number of uploaded batches."""
     return data[:1] + encode_upload_response(decode_upload_response(data[1:], data[0] if data else 0))
 
 
 def reread_card_terminal(data: bytes) -> bytes:
-    """In two pieces, as a network may cut it."""
+    """Feed the message in two fragments."""
     reader = caisse_ap.MessageReader()
     reader.feed(data[: len(data) // 2])
     reader.feed(data[len(data) // 2 :])
@@ -330,4 +329,3 @@ PLAIN: Final = {
         (encode_statement_page(StatementPage(bytes(16), 9, True, (RECEIPT,))),),
     ),
 }
-"""Bytes as they arrive."""

@@ -1,4 +1,4 @@
-"""Coverage-guided fuzzing, and what an input may cost: see `tests/fuzz/targets.py` for the invariant."""
+"""Coverage-guided fuzzing and cost bounds. `tests/fuzz/targets.py` states the invariant."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_ten_million_inputs_each_parse_to_themselves_or_are_the_peers_fault(tmp_
 @pytest.mark.parametrize("name", TARGETS)
 def test_committed_inputs_keep_the_invariant_and_cost_what_their_size_allows(name: str) -> None:
     target = TARGETS[name]
-    cost(target, target.valid[0])  # what is made at first need belongs to no input
+    cost(target, target.valid[0])  # Exclude lazy initialisation from the measurement.
     for data in inputs_of(name):
         assert cost(target, data).over(target, len(data)) is None
 
@@ -61,7 +61,7 @@ LARGE = {
 @pytest.mark.parametrize("what", LARGE)
 @pytest.mark.full
 def test_large_input_costs_what_its_size_allows(name: str, what: str) -> None:
-    """Past its bound nothing is decoded at all; a length that is only claimed costs nothing."""
+    """Oversized input is rejected before decoding, and a claimed length allocates nothing."""
     target, data = TARGETS[name], LARGE[what]
     cost(target, data[:64])
     assert cost(target, data).over(target, len(data)) is None
@@ -72,4 +72,4 @@ def test_every_corpus_belongs_to_a_target() -> None:
 
 
 def test_inputs_are_shared_out_completely() -> None:
-    assert fuzz.share_out(100, ["a", "b"], [1, 2]) == {"a": 34, "b": 67}
+    assert fuzz.divide_budget(100, ["a", "b"], [1, 2]) == {"a": 34, "b": 67}

@@ -1,7 +1,7 @@
-"""Enrolled peers that say anything at any time: the node never fails, and honest peers still get what is there.
+"""Arbitrary messages from enrolled peers neither crash a node nor starve its honest peers.
 
-Messages are well-formed (ill-formed ones end in the session) and as mean as can be: heads, pieces and locators of logs
-that exist, do not exist, or exist in two versions, on several links at once, with the store answering late.
+The messages are well-formed, because the session rejects others. They carry heads, batches and locators of existing,
+unknown and forked logs, on several links at once, while store reads complete late.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Any bytes either parse to something that encodes to the same bytes, or raise a `PeerError`. Nothing else happens.
+"""Every parser either round-trips its input or raises `PeerError`.
 
-Three sources of bytes: chance; CBOR of every kind there is, allowed or not; and what is valid, damaged a little.
+Inputs are random bytes, arbitrary CBOR (including forbidden forms) and mutations of valid inputs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PARSERS: Final = {**PLAIN, **SIGNED}
 
 
 def head(major: int, value: int, width: int) -> bytes:
-    """A CBOR head, in the shortest form that has room or in a wider one."""
+    """Encode a CBOR head in its shortest form, or wider if `width` asks for it."""
     shortest = 0 if value < 24 else next(index for index in (1, 2, 3, 4) if value < 256**2 ** (index - 1))
     width = max(width, shortest)
     if width == 0:
@@ -69,7 +69,7 @@ ANY = st.one_of(st.binary(max_size=300), CBOR, st.builds(lambda item: item + byt
 
 @st.composite
 def damaged(draw: st.DrawFn, valid: tuple[bytes, ...]) -> bytes:
-    """Something valid with up to three bytes changed, put in, taken out, cut off, or pieces of it repeated."""
+    """Apply up to three mutations to a valid input: change, insert, delete, truncate or repeat."""
     data = bytearray(draw(st.sampled_from(valid)))
     for _ in range(draw(st.integers(1, 3))):
         at, end = sorted((draw(st.integers(0, len(data))), draw(st.integers(0, len(data)))))
@@ -118,7 +118,7 @@ def test_damaged_bytes_parse_to_themselves_or_are_the_peers_fault(name: str, dra
 
 @given(st.lists(st.one_of(CBOR, damaged(PARSERS["tap"].valid), st.sampled_from(PARSERS["tap"].valid)), max_size=6))
 def test_taps_read_in_bulk_are_those_read_one_by_one(bodies: list[bytes]) -> None:
-    """One bad body in a run must neither hide its neighbours nor be carried by them."""
+    """A malformed body in a batch is rejected without affecting the others."""
     for body, values in zip(bodies, decode_taps(bodies), strict=True):
         try:
             expected = decode_tap(body)
@@ -152,7 +152,7 @@ def test_kind_of_the_abort_in_these_tests_is_what_it_is_taken_for() -> None:
 @pytest.mark.parametrize("bit", [0x01, 0x80])
 @pytest.mark.full
 def test_no_byte_of_a_case_can_be_changed(bit: int) -> None:
-    """Every byte is signed, hashed or the one way to encode what is; so is the root, which must be the venue's."""
+    """Every byte is covered by a signature, a hash, canonical encoding or comparison with the venue's root."""
     (case,) = PARSERS["case"].valid
     for at in range(len(case)):
         with pytest.raises(PeerError):

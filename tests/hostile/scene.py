@@ -1,7 +1,7 @@
-"""A real node with something to lose, an honest neighbour beside it, and raw connections for whoever attacks it.
+"""A victim node, an honest peer and raw attacker connections.
 
-The victim runs the production device and network on the loopback interface. An attacker speaks bytes: before TLS,
-inside it with an enrolled device's certificate, or with another venue's.
+The victim runs the production device and network on loopback. An attacker sends arbitrary bytes, either before TLS or
+with a certificate of this or another venue.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from mesh.shell.net.tls import client_context
 from tests.factory import EnrolledDevice, LogWriter, Venue
 
 PATIENCE_S: Final = 30
-"""Only a node that hangs is ended by this."""
+"""Timeout that only detects hangs."""
 ZONE: Final = "north"
 _LOOPBACK: Final = Endpoint("127.0.0.1", 0)
 
 
 @dataclass
 class Scene:
-    """One attack on `victim`; `neighbour` was linked to it before, and must stay so."""
+    """The setting of one attack on `victim`, whose link to `neighbour` must survive."""
 
     venue: Venue
     directory: Path
@@ -41,7 +41,7 @@ class Scene:
     network: Network
     neighbour: Device
     remarks: list[str]
-    """What the victim told people: refusals, and links that ended, with the peer's name and the reason."""
+    """The victim's log messages about refused and closed links, with peer name and reason."""
     _told: trio.Event = field(default_factory=trio.Event)
     _connections: list[trio.SocketStream] = field(default_factory=list)
 
@@ -49,8 +49,8 @@ class Scene:
         self.remarks.append(text)
         self._told.set()
 
-    async def until_told(self, fragment: str) -> None:
-        """Wait until the victim said something with this in it."""
+    async def wait_for_log(self, fragment: str) -> None:
+        """Wait until the victim logs a message that contains `fragment`."""
         while not any(fragment in remark for remark in self.remarks):
             self._told = trio.Event()
             with trio.move_on_after(PATIENCE_S) as patience:
@@ -59,87 +59,84 @@ class Scene:
                 raise AssertionError(f"the victim never said {fragment!r}, only {self.remarks}")
 
     def attacker(self, *roles: Role) -> EnrolledDevice:
-        """A device that is enrolled and has turned against the others."""
+        """Enrol a malicious device."""
         return self.venue.device("mallory", *(roles or (Role.READER,)))
 
     async def tcp(self) -> trio.SocketStream:
-        """A connection that has said nothing yet."""
         stream = await trio.open_tcp_stream("127.0.0.1", self.network.port)
         self._connections.append(stream)
         return stream
 
-    def clear_away(self) -> None:
-        """Close the attackers' ends."""
+    def close_connections(self) -> None:
         for stream in self._connections:
             stream.socket.close()
 
-    async def link(self, device: EnrolledDevice) -> Raw:
-        """TLS with this device's certificate; nothing of the protocol has been said."""
+    async def link(self, device: EnrolledDevice) -> RawLink:
+        """Open a TLS connection as `device`, without sending a hello."""
         directory = device.write_directory(self.directory / f"raw-{device.certificate.serial}")
-        return Raw(await self.tls(client_context(load_identity(directory))), device)
+        return RawLink(await self.tls(client_context(load_identity(directory))), device)
 
     async def tls(self, context: ssl.SSLContext) -> trio.SSLStream[trio.SocketStream]:
-        """TLS as this context has it."""
         return trio.SSLStream(await self.tcp(), context)
 
-    async def greeted(self, device: EnrolledDevice) -> Raw:
-        """A link on which the attacker has behaved so far: it has said hello, and so has the victim."""
+    async def greeted(self, device: EnrolledDevice) -> RawLink:
+        """Open a link and exchange valid hellos."""
         raw = await self.link(device)
-        await raw.say(hello(self.venue))
-        await raw.hear(Hello)
+        await raw.send(hello(self.venue))
+        await raw.receive(Hello)
         return raw
 
     async def expect_unharmed(self) -> None:
-        """Everything the victim had is there, its neighbour never lost its link, and a newcomer gets all of it."""
+        """Assert that the victim can still append, kept its peer and can bring a new node up to date."""
         before = self.victim.entries_held
         appended = await self.victim.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
         assert appended.seq == OWN_ENTRIES
         assert self.victim.entries_held == before + 1
-        await _until_same(self.victim, self.neighbour)
+        await _wait_in_sync(self.victim, self.neighbour)
         lost = [remark for remark in self.remarks if remark.startswith("neighbour")]
         assert not lost, lost
         newcomer = self.venue.device("newcomer", Role.READER).write_directory(self.directory / "newcomer")
         async with open_device(newcomer, zone=ZONE) as device, trio.open_nursery() as nursery:
             await nursery.start(Network(device, _dialling(self.network.port)).run)
-            await _until_same(self.victim, device)
+            await _wait_in_sync(self.victim, device)
             assert device.entries_held == self.victim.entries_held
             assert await device.read_entry(appended.log_id, appended.seq) == [appended.run.entries[-1]]
             nursery.cancel_scope.cancel()
 
 
 OWN_ENTRIES: Final = 4
-"""Entries that the victim has signed before anything happens, its genesis included."""
+"""The victim's initial entry count, including the genesis."""
 
 
 @dataclass
-class Raw:
-    """One authenticated stream on which its owner says whatever it likes."""
+class RawLink:
+    """An authenticated stream for sending arbitrary bytes."""
 
     stream: trio.SSLStream[trio.SocketStream]
     device: EnrolledDevice
     _buffer: bytearray = field(default_factory=bytearray)
 
-    async def say(self, data: bytes) -> None:
-        """Send; a victim that has closed the link already is what is hoped for."""
+    async def send(self, data: bytes) -> None:
+        """Send bytes, tolerating a link that the victim has already closed."""
         try:
             await self.stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             return
 
-    async def say_messages(self, messages: Sequence[Message]) -> None:
-        await self.say(b"".join(map(encode_message, messages)))
+    async def send_messages(self, messages: Sequence[Message]) -> None:
+        await self.send(b"".join(map(encode_message, messages)))
 
-    async def hear(self, kind: type[Message]) -> Message:
-        """The next message of this kind; others are passed over."""
+    async def receive(self, kind: type[Message]) -> Message:
+        """Return the next message of this type, skipping others."""
         while True:
             message = await self._next()
             if isinstance(message, kind):
                 return message
 
-    async def hear_want(self, log_id: bytes) -> Want:
-        """Wait until the victim wants this log."""
+    async def receive_want(self, log_id: bytes) -> Want:
+        """Wait until the victim requests this log."""
         while True:
-            message = await self.hear(Want)
+            message = await self.receive(Want)
             assert isinstance(message, Want)
             if message.log_id == log_id:
                 return message
@@ -155,7 +152,7 @@ class Raw:
         return decode_message(frame)
 
     async def hang_up(self) -> None:
-        """End without a goodbye."""
+        """Close the connection without a `Bye`."""
         await trio.aclose_forcefully(self.stream)
 
 
@@ -164,13 +161,13 @@ def hello(venue: Venue, *, digest: bytes = bytes(32), version: int = WIRE_VERSIO
 
 
 def runs(log: LogWriter, first_seq: int = 0) -> list[Message]:
-    """What a sender of this log says from `first_seq` on."""
+    """Return the batch messages for a log from `first_seq` onwards."""
     return [BatchMessage(*piece) for piece in log.runs(first_seq)]
 
 
 @asynccontextmanager
 async def scene(directory: Path) -> AsyncIterator[Scene]:
-    """A victim with a few entries and an honest neighbour, in step with each other."""
+    """Start a victim with a few entries, in sync with an honest peer."""
     venue = Venue()
     places = {
         name: venue.device(name, Role.READER).write_directory(directory / name) for name in ("victim", "neighbour")
@@ -190,11 +187,11 @@ async def scene(directory: Path) -> AsyncIterator[Scene]:
                 nursery.start_soon(_watch, victim.subscribe(), set_up)
                 port = await nursery.start(network.run)
                 await nursery.start(Network(other, _dialling(port)).run)
-                await _until_same(victim, other)
+                await _wait_in_sync(victim, other)
                 try:
                     yield set_up
                 finally:
-                    set_up.clear_away()
+                    set_up.close_connections()
                 nursery.cancel_scope.cancel()
 
 
@@ -211,7 +208,6 @@ async def _watch(notices: trio.MemoryReceiveChannel[DeviceNotice], set_up: Scene
                 pass
 
 
-async def _until_same(one: Device, other: Device) -> None:
-    """Wait until two devices hold the same, however they come to: by catching up, or by what is announced."""
+async def _wait_in_sync(one: Device, other: Device) -> None:
     while one.node.frontier.digest() != other.node.frontier.digest():
         await trio.lowlevel.checkpoint()

@@ -1,4 +1,4 @@
-"""A rogue author's log that is hard to pass on: honest links must carry it all the same, or carry on without it."""
+"""Links between honest nodes survive relaying a log that forks directly after a bad signature."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.hostile.scene import Scene, runs, scene
 
 
 def rogue_log(at: Scene, *, forged: int) -> tuple[LogWriter, LogWriter, LogWriter]:
-    """Two branches that part right above `forged` entries whose own signatures are bad, and the author's log so far."""
+    """Build a log that ends with `forged` badly signed entries, and two branches that continue it."""
     log = LogWriter(at.attacker())
     for number in range(4):
         log.append(Kind.ABORT, b"entry %d" % number)
@@ -34,8 +34,8 @@ async def test_fork_above_bad_signatures_reaches_the_neighbour_and_closes_no_hon
     async with scene(tmp_path) as at:
         log, one, other = rogue_log(at, forged=forged)
         raw = await at.greeted(log.device)
-        await raw.say_messages(runs(one))
-        await raw.say_messages(runs(other))
+        await raw.send_messages(runs(one))
+        await raw.send_messages(runs(other))
         while len(_heads(at, log.log_id)) < 2:
             await trio.lowlevel.checkpoint()
         while at.neighbour.node.frontier.digest() != at.victim.node.frontier.digest():

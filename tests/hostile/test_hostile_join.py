@@ -1,4 +1,4 @@
-"""Attacks on joining by code: on the network, in the middle of it, or with a piece of paper that is not theirs."""
+"""Attacks on enrolment by join code: guessing, eavesdropping, impersonation and stolen codes."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from mesh.shell.office.join_codes import open_office
 from tests.joining import LOOPBACK, PATIENCE_S, impostor, make_event, open_for_joining, wire_to
 
 
-async def _tell(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
-    """Connect as a guesser does, and return what the office answers; empty if it hangs up."""
+async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
+    """Submit a secret and return the office's response, or an empty string if it disconnects."""
     stream = await trio.open_tcp_stream(at.host, at.port, local_address=source)
     joining = JoinStream(trio.SSLStream(stream, device_context()))
     try:
@@ -38,7 +38,7 @@ async def _tell(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
 
 @pytest.mark.proves("M7")
 async def test_who_pretends_to_be_the_office_is_told_nothing(tmp_path: Path) -> None:
-    """The impostor copies even the venue id of the office's certificate; it cannot have its key."""
+    """The impostor's certificate has the office's venue id but another key."""
     venue = await make_event(tmp_path / "event")
     create_key_file(tmp_path / "key")
     venue_id = open_office(venue).authority.root.venue_id
@@ -108,14 +108,14 @@ async def test_wrong_secret_is_refused_and_its_sender_shut_out_while_others_join
         answers: list[str] = []
 
         async def guess(number: int) -> None:
-            answers.append(await _tell(office.at, number.to_bytes(7, "big"), "127.0.0.66"))
+            answers.append(await _submit_secret(office.at, number.to_bytes(7, "big"), "127.0.0.66"))
 
         with trio.fail_after(PATIENCE_S):
             while len([a for a in answers if a]) < JOIN_WRONG_CODES_PER_ADDRESS_MAX:
                 async with trio.open_nursery() as nursery:
                     for number in range(4):
                         nursery.start_soon(guess, number)
-            assert await _tell(office.at, code.secret, "127.0.0.66") == ""
+            assert await _submit_secret(office.at, code.secret, "127.0.0.66") == ""
         told = [said for said in office.said.events if said["event"] == "wrong_code"]
         assert {said["address"] for said in told} == {"127.0.0.66"}
         assert "SHUT_OUT" in {said["verdict"] for said in told}
@@ -139,7 +139,7 @@ async def test_newer_code_makes_the_lost_one_void(tmp_path: Path) -> None:
 
 
 async def test_connections_that_say_nothing_do_not_keep_devices_out(tmp_path: Path) -> None:
-    """One address cannot hold more than its few places, however many connections it opens."""
+    """Connection slots are limited per source address."""
     async with open_for_joining(await make_event(tmp_path / "event")) as office, trio.open_nursery() as nursery:
         (code,) = office.invite("Bar A")
         silent = [

@@ -1,4 +1,4 @@
-"""Attacks on a running node: each costs the attacker its link, with a reason, and nobody else anything."""
+"""Attacks on a running node close the attacker's link with a reason, and affect no other peer."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ from mesh.shell.devices.notices import DownloadPlanned
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
 from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.hostile.scene import Raw, Scene, hello, runs, scene
+from tests.hostile.scene import RawLink, Scene, hello, runs, scene
 
 pytestmark = pytest.mark.proves("M7")
 
 
-# -- Before anybody is authenticated -----------------------------------------------------------------------------------
+# -- Before authentication ------------------------------------------------------------------------------------------
 
 
 async def test_garbage_instead_of_tls_is_refused(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         stream = await at.tcp()
         await stream.send_all(b"GET / HTTP/1.1\r\nHost: bar\r\n\r\n" + bytes(1000))
-        await at.until_told("TLS was refused")
+        await at.wait_for_log("TLS was refused")
         await at.expect_unharmed()
 
 
@@ -41,7 +41,7 @@ async def test_look_whether_the_port_answers_is_no_news(tmp_path: Path) -> None:
         await (await at.tcp()).aclose()
         stranger = await at.tcp()
         await stranger.send_all(b"GET / HTTP/1.1\r\n\r\n")
-        await at.until_told("TLS was refused")
+        await at.wait_for_log("TLS was refused")
         assert not [remark for remark in at.remarks if "without sending data" in remark]
 
 
@@ -53,7 +53,7 @@ async def test_handshakes_that_stop_half_way_hold_nobody_up(tmp_path: Path) -> N
         gone = await at.tcp()
         await gone.send_all(b"\x16\x03\x01\x02\x00\x01")
         await gone.aclose()
-        await at.until_told("the connection broke during the handshake")
+        await at.wait_for_log("the connection broke during the handshake")
         await at.expect_unharmed()
 
 
@@ -63,7 +63,7 @@ async def test_client_without_a_certificate_is_not_let_in(tmp_path: Path) -> Non
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         stream = await at.tls(context)
         await stream.do_handshake()
-        await at.until_told("refused")
+        await at.wait_for_log("refused")
         assert "no link: TLS was refused (PEER_DID_NOT_RETURN_A_CERTIFICATE)" in at.remarks[-1]
         await at.expect_unharmed()
 
@@ -72,10 +72,10 @@ async def test_device_of_another_venue_is_not_let_in(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         stranger = Venue("Last year").device("victim", Role.READER, Role.MANAGER)
         context = client_context(load_identity(stranger.write_directory(tmp_path / "stranger")))
-        context.verify_mode = ssl.CERT_NONE  # it does not mind whom it talks to
-        raw = Raw(await at.tls(context), stranger)
-        await raw.say(hello(at.venue))
-        await at.until_told("certificate is not of this venue")
+        context.verify_mode = ssl.CERT_NONE  # The attacker accepts any server.
+        raw = RawLink(await at.tls(context), stranger)
+        await raw.send(hello(at.venue))
+        await at.wait_for_log("certificate is not of this venue")
         await at.expect_unharmed()
 
 
@@ -123,8 +123,8 @@ async def test_wrong_first_frame_ends_the_link(attack: str, tmp_path: Path) -> N
     data, reason = _BEFORE_HELLO[attack]
     async with scene(tmp_path) as at:
         raw = await at.link(at.attacker())
-        await raw.say(data)
-        await at.until_told(reason)
+        await raw.send(data)
+        await at.wait_for_log(reason)
         assert at.network.refused == 1
         await at.expect_unharmed()
 
@@ -134,8 +134,8 @@ async def test_wrong_frame_ends_the_link(attack: str, tmp_path: Path) -> None:
     data, reason = _AFTER_HELLO[attack]
     async with scene(tmp_path) as at:
         raw = await at.greeted(at.attacker())
-        await raw.say(data)
-        await at.until_told(reason)
+        await raw.send(data)
+        await at.wait_for_log(reason)
         assert at.network.refused == 1
         await at.expect_unharmed()
 
@@ -145,9 +145,9 @@ async def test_frame_cut_off_by_the_end_of_the_link_changes_nothing(tmp_path: Pa
         mallory = at.attacker()
         raw = await at.greeted(mallory)
         (message,) = runs(_log(mallory, 10))
-        await raw.say(messages.encode_message(message)[:-1])
+        await raw.send(messages.encode_message(message)[:-1])
         await raw.hang_up()
-        await at.until_told("mallory: the peer went away")
+        await at.wait_for_log("mallory: the peer went away")
         assert at.network.refused == 0
         await at.expect_unharmed()
 
@@ -159,7 +159,7 @@ async def test_frames_that_come_byte_by_byte_are_understood(tmp_path: Path) -> N
         log = _log(mallory, 2)
         (message,) = runs(log)
         for byte in messages.encode_message(message):
-            await raw.say(bytes([byte]))
+            await raw.send(bytes([byte]))
         while log.log_id not in at.victim.node.frontier.logs:
             await trio.lowlevel.checkpoint()
         await at.expect_unharmed()
@@ -256,8 +256,8 @@ async def test_bad_run_of_ones_own_log_ends_the_link_and_leaves_nothing(attack: 
         mallory = at.attacker()
         raw = await at.greeted(mallory)
         logs_before = set(at.victim.node.frontier.logs)
-        await raw.say_messages([make(_log(mallory, 5))])
-        await at.until_told(reason)
+        await raw.send_messages([make(_log(mallory, 5))])
+        await at.wait_for_log(reason)
         assert at.network.refused == 1
         assert set(at.victim.node.frontier.logs) == logs_before
         await at.expect_unharmed()
@@ -267,8 +267,8 @@ async def test_run_of_somebody_else_that_nobody_asked_for_ends_the_link(tmp_path
     async with scene(tmp_path) as at:
         honest = _log(at.venue.device("honest", Role.READER), 3)
         raw = await at.greeted(at.attacker())
-        await raw.say_messages(runs(honest))
-        await at.until_told("unsolicited batch: the log was not requested, and the peer is not its author")
+        await raw.send_messages(runs(honest))
+        await at.wait_for_log("unsolicited batch: the log was not requested, and the peer is not its author")
         assert honest.log_id not in at.victim.node.frontier.logs
         await at.expect_unharmed()
 
@@ -278,17 +278,17 @@ async def test_sale_altered_by_a_relay_ends_the_relays_link_and_is_taken_from_an
         honest = _log(at.venue.device("honest", Role.READER), 3)
         target = Position(honest.head_seq, honest.head_id)
         raw = await at.greeted(at.attacker(Role.COURIER))
-        await raw.say_messages([messages.Announce(((honest.log_id, target),))])
-        await raw.hear_want(honest.log_id)
+        await raw.send_messages([messages.Announce(((honest.log_id, target),))])
+        await raw.receive_want(honest.log_id)
         altered = bytearray(honest.entries[-1])
         altered[-70] ^= 1
-        await raw.say_messages([_run(honest, [*honest.entries[:-1], bytes(altered)])])
-        await at.until_told("signature does not verify")
+        await raw.send_messages([_run(honest, [*honest.entries[:-1], bytes(altered)])])
+        await at.wait_for_log("signature does not verify")
 
         good = await at.greeted(at.venue.device("good courier", Role.COURIER))
-        await good.say_messages([messages.Announce(((honest.log_id, target),))])
-        await good.hear_want(honest.log_id)
-        await good.say_messages(runs(honest))
+        await good.send_messages([messages.Announce(((honest.log_id, target),))])
+        await good.receive_want(honest.log_id)
+        await good.send_messages(runs(honest))
         await _until_held(at, honest.log_id, target)
         await at.expect_unharmed()
 
@@ -297,8 +297,8 @@ async def test_log_written_with_a_certificate_of_another_venue_ends_the_link(tmp
     async with scene(tmp_path) as at:
         stranger = _log(Venue("Last year").device("mallory", Role.READER), 3)
         raw = await at.greeted(at.attacker())
-        await raw.say_messages(runs(stranger))
-        await at.until_told("mallory: ")
+        await raw.send_messages(runs(stranger))
+        await at.wait_for_log("mallory: ")
         assert at.network.refused == 1
         await at.expect_unharmed()
 
@@ -308,12 +308,12 @@ async def test_announcer_that_never_serves_does_not_keep_the_log_from_others(tmp
         honest = _log(at.venue.device("honest", Role.READER), 3)
         target = Position(honest.head_seq, honest.head_id)
         liar = await at.greeted(at.attacker(Role.COURIER))
-        await liar.say_messages([messages.Announce(((honest.log_id, target),))])
-        await liar.hear_want(honest.log_id)
+        await liar.send_messages([messages.Announce(((honest.log_id, target),))])
+        await liar.receive_want(honest.log_id)
         good = await at.greeted(at.venue.device("good courier", Role.COURIER))
-        await good.say_messages([messages.Announce(((honest.log_id, target),))])
-        await good.hear_want(honest.log_id)
-        await good.say_messages(runs(honest))
+        await good.send_messages([messages.Announce(((honest.log_id, target),))])
+        await good.receive_want(honest.log_id)
+        await good.send_messages(runs(honest))
         await _until_held(at, honest.log_id, target)
         await at.expect_unharmed()
 
@@ -323,8 +323,8 @@ async def test_storm_of_wants_ends_the_link(tmp_path: Path) -> None:
         raw = await at.greeted(at.attacker())
         (log,) = at.victim.node.frontier.logs.values()
         want = messages.encode_message(messages.Want(log.log_id, log.heads()[0], ()))
-        await raw.say(want * (2 * limits.WANTS_IN_FLIGHT_PER_LINK_MAX))
-        await at.until_told("wants open at once")
+        await raw.send(want * (2 * limits.WANTS_IN_FLIGHT_PER_LINK_MAX))
+        await at.wait_for_log("wants open at once")
         await at.expect_unharmed()
 
 
@@ -335,8 +335,8 @@ async def test_device_that_forks_its_own_log_keeps_its_link_and_is_proven(tmp_pa
         one = _log(mallory, 3)
         other = one.fork(3)
         other.append(Kind.ABORT, b"another story")
-        await raw.say_messages(runs(one))
-        await raw.say_messages(runs(other, first_seq=3))
+        await raw.send_messages(runs(one))
+        await raw.send_messages(runs(other, first_seq=3))
         while at.victim.node.untrusted_from.get(one.log_id) != 3:
             await trio.lowlevel.checkpoint()
         while at.neighbour.node.untrusted_from.get(one.log_id) != 3:
@@ -349,8 +349,8 @@ async def test_attacks_one_after_the_other_leave_a_node_that_serves(tmp_path: Pa
     async with scene(tmp_path) as at:
         for data, _ in _AFTER_HELLO.values():
             raw = await at.link(at.attacker())
-            await raw.say(hello(at.venue) + data)
-            await raw.hear(messages.Hello)
+            await raw.send(hello(at.venue) + data)
+            await raw.receive(messages.Hello)
             await _until_gone(at, raw.device)
         await at.expect_unharmed()
 
@@ -372,11 +372,11 @@ async def test_flood_of_made_up_logs_ends_the_link_before_it_fills_the_memory(tm
         made_up = 0
         while not at.network.refused:
             names = [secrets.token_bytes(48) for _ in range(limits.ANNOUNCE_LOGS_PER_FRAME_MAX)]
-            await raw.say_messages([messages.Announce(tuple((name[:16], Position(7, name[16:])) for name in names))])
+            await raw.send_messages([messages.Announce(tuple((name[:16], Position(7, name[16:])) for name in names))])
             made_up += len(names)
             await trio.lowlevel.checkpoint()
             assert made_up < 4 * limits.LOGS_MAX
-        await at.until_told("advertises more than")
+        await at.wait_for_log("advertises more than")
         assert at.victim.node.pending_logs == 0
         await at.expect_unharmed()
 
@@ -388,9 +388,9 @@ async def test_flood_of_made_up_heads_of_one_log_is_kept_short(tmp_path: Path) -
         log_id = secrets.token_bytes(16)
         for _ in range(8):
             heads = [(log_id, Position(7, secrets.token_bytes(32))) for _ in range(limits.ANNOUNCE_LOGS_PER_FRAME_MAX)]
-            await raw.say_messages([messages.Announce(tuple(heads))])
-        await raw.say_messages([messages.Digest(bytes(32))])
-        await raw.hear(messages.Buckets)
+            await raw.send_messages([messages.Announce(tuple(heads))])
+        await raw.send_messages([messages.Digest(bytes(32))])
+        await raw.receive(messages.Buckets)
         offers = [len(wanted.offers) for wanted in at.victim.node._fetches._logs.values()]
         assert sum(offers) <= limits.BRANCHES_PER_LOG_MAX
         await at.expect_unharmed()
@@ -400,9 +400,9 @@ async def test_plans_that_answer_no_want_are_not_shown_to_anybody(tmp_path: Path
     async with scene(tmp_path) as at:
         notices = at.victim.subscribe()
         raw = await at.greeted(at.attacker())
-        await raw.say_messages([messages.TransferPlan(secrets.token_bytes(16), 10**9, 10**12)] * 1000)
-        await raw.say_messages([messages.Digest(bytes(32))])
-        await raw.hear(messages.Buckets)
+        await raw.send_messages([messages.TransferPlan(secrets.token_bytes(16), 10**9, 10**12)] * 1000)
+        await raw.send_messages([messages.Digest(bytes(32))])
+        await raw.receive(messages.Buckets)
         waiting = notices.statistics().current_buffer_used
         seen = [notices.receive_nowait() for _ in range(waiting)]
         assert waiting < 10

@@ -1,4 +1,4 @@
-"""A device that the authority revoked, over real links: it is out at once, also where it does not listen."""
+"""A revoked device is disconnected immediately, even if it has stopped reading."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from mesh.replication.messages import Bye, Want
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.link import Link
 from mesh.shell.net.tls import client_context
-from tests.hostile.scene import Raw, hello, scene
+from tests.hostile.scene import RawLink, hello, scene
 
 pytestmark = pytest.mark.proves("M7")
 
 OUT_AT_ONCE_S: Final = 1.0
-"""The longest that a link to a revoked device may stay after its revocation was heard."""
+"""Maximum time from receiving a revocation to closing the link."""
 TOO_MUCH: Final = 220
-"""Entries of 30,000 bytes that fill every buffer between two sockets, and more."""
+"""Enough entries of 30,000 bytes to overflow the socket buffers."""
 
 
-async def until_stuck(link: Link) -> None:
-    """Wait until the victim can put nothing more onto a link: the same write has been waiting for long."""
+async def wait_until_blocked(link: Link) -> None:
+    """Wait until the victim's write blocks on backpressure."""
     stream = link.stream
     assert isinstance(stream, trio.SSLStream)
     rounds = 0
@@ -44,12 +44,12 @@ async def test_revoked_peer_that_takes_nothing_off_its_link_is_gone_within_a_sec
         mallory = at.attacker()
         raw = await at.greeted(mallory)
         raw.stream.transport_stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        await raw.say_messages([Want(last.log_id, Position(last.seq, last.id), ())])
+        await raw.send_messages([Want(last.log_id, Position(last.seq, last.id), ())])
         (link,) = [link for link in at.network.links.values() if link.peer.name == "mallory"]
-        await until_stuck(link)
+        await wait_until_blocked(link)
         await at.victim.append(Lane.CONTROL, Kind.REVOCATION, at.venue.revocation(mallory))
         with trio.fail_after(OUT_AT_ONCE_S):
-            await at.until_told("mallory was revoked")
+            await at.wait_for_log("mallory was revoked")
         assert link.number not in at.network.links
         await at.expect_unharmed()
 
@@ -59,10 +59,10 @@ async def test_revoked_peer_that_dials_again_is_told_why_and_nothing_else(tmp_pa
         mallory = at.attacker()
         raw = await at.greeted(mallory)
         await at.victim.append(Lane.CONTROL, Kind.REVOCATION, at.venue.revocation(mallory))
-        assert "revoked" in str(await raw.hear(Bye))
+        assert "revoked" in str(await raw.receive(Bye))
         identity = load_identity(at.directory / f"raw-{mallory.certificate.serial}")
-        again = Raw(await at.tls(client_context(identity)), mallory)
-        await again.say(hello(at.venue))
+        again = RawLink(await at.tls(client_context(identity)), mallory)
+        await again.send(hello(at.venue))
         first = await again._next()
         assert isinstance(first, Bye)
         assert "revoked" in first.reason

@@ -1,4 +1,4 @@
-"""Somebody else signs with this device's own key: their branch is evidence, and this device goes on selling."""
+"""A device stores a fork signed with its own stolen key as evidence, and keeps selling."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.hostile.scene import OWN_ENTRIES, ZONE, Scene, runs, scene
 
 
 async def stolen(at: Scene, seq: int, entries: int) -> LogWriter:
-    """A log that begins like the victim's own and leaves it at `seq`, signed with the victim's key."""
+    """Fork the victim's log at `seq`, using the victim's key."""
     (log,) = at.victim.node.frontier.logs.values()
     held = await at.victim.read_entries(log.log_id, log.path(log.branches[0], 0, log.branches[0].head.seq))
     rival = LogWriter(Venue().device("victim", Role.READER))
@@ -28,11 +28,11 @@ async def stolen(at: Scene, seq: int, entries: int) -> LogWriter:
 
 
 async def bring(at: Scene, rival: LogWriter, seq: int) -> None:
-    """A blameless courier that met the thief offers the branch, and the victim takes it."""
+    """Deliver the fork to the victim through an honest courier."""
     courier = await at.greeted(at.venue.device("courier", Role.COURIER))
-    await courier.say_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
-    await courier.hear_want(rival.log_id)
-    await courier.say_messages(runs(rival, first_seq=seq))
+    await courier.send_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
+    await courier.receive_want(rival.log_id)
+    await courier.send_messages(runs(rival, first_seq=seq))
     while Position(rival.head_seq, rival.head_id) not in heads(at.victim, rival.log_id):
         await trio.lowlevel.checkpoint()
 
@@ -57,7 +57,7 @@ async def test_branch_signed_with_ones_own_key_is_kept_on_disk_and_passed_on(tmp
             await trio.lowlevel.checkpoint()
         both = heads(at.victim, rival.log_id)
         assert both == sorted([Position(rival.head_seq, rival.head_id), Position(appended.seq, appended.id)])
-        # Read back while it is open: this is what a proof, a want and `log show` do.
+        # Read from the open store, as proofs, fetch requests and `log show` do.
         assert rival.entries[3] in await at.victim.read_entry(rival.log_id, 3)
     async with open_device(tmp_path / "victim", zone=ZONE) as again:
         assert heads(again, rival.log_id) == both
@@ -85,17 +85,17 @@ async def test_branch_that_goes_on_from_ones_own_head_never_takes_its_place(tmp_
 
 
 async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_and_kept(tmp_path: Path) -> None:
-    """Its pieces were joined in replica.db, which has no such log: the bar stopped, and again at each start."""
+    """Regression: segments were merged in replica.db, which lacks own logs, so the device crashed at every start."""
     async with scene(tmp_path) as at:
         rival = await stolen(at, seq=2, entries=4)
         courier = await at.greeted(at.venue.device("courier", Role.COURIER))
-        await courier.say_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
-        await courier.hear_want(rival.log_id)
-        await courier.say_messages(runs(rival, first_seq=5))
+        await courier.send_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
+        await courier.receive_want(rival.log_id)
+        await courier.send_messages(runs(rival, first_seq=5))
         while not at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()
         del rival.entries[5:]
-        await courier.say_messages(runs(rival, first_seq=2))
+        await courier.send_messages(runs(rival, first_seq=2))
         await until_contested(at.victim, rival.log_id, 2)
         while at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()

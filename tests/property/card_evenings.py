@@ -1,7 +1,7 @@
-"""Evenings at a venue, and the oracle of the cards view: the rules of its docstrings, applied to a list of entries.
+"""Random event histories ("evenings") and a reference model of the wristband view.
 
-A draw makes a venue's evening: issues, sales, clones, rollbacks, retaps, aborts, restarts, forks, devices that do what
-they may not. Its logs are cut into runs, some twice, in any order; the view must not tell the difference.
+A history has issues, sales, clones, rollbacks, repeated taps, aborts, restarts, forks and unauthorised operations. Its
+logs are delivered as shuffled, partly duplicated batches, which must not affect the view's result.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ RECORD: Final = struct.Struct(">B8s4sIIIIB4s8s")
 
 @dataclass(frozen=True)
 class Tap:
-    """A tap as the oracle reads it, straight from the bytes."""
+    """A tap decoded without the production code."""
 
     log_id: bytes
     seq: int
@@ -50,31 +50,31 @@ class Tap:
     written: bytes
     delta: int
     sold: int = 0
-    """The amount of a sale; nothing else can be taken back."""
+    """The voidable amount: nonzero only for a sale."""
     voids: bytes = b""
-    """The tap id of the sale that it takes back."""
+    """The tap id of the voided sale."""
     replaces: bytes = b""
-    """The wristband whose account it moved here."""
+    """The wristband whose account a reissue transferred to this one."""
     leaves: bool = False
-    """A reissue, on the wristband that it replaced."""
+    """True for the side of a reissue that debits the old wristband."""
 
 
 @dataclass
 class Expected:
-    """What an evening comes to."""
+    """The reference model's result."""
 
     balances: dict[bytes, int] = field(default_factory=dict)
     conflicts: dict[bytes, set[frozenset[tuple[bytes, int]]]] = field(default_factory=dict)
     at_risk: dict[bytes, int] = field(default_factory=dict)
     doubled: dict[bytes, set[frozenset[tuple[bytes, int]]]] = field(default_factory=dict)
-    """By wristband: conflicts of another one whose account was moved here, and elsewhere too."""
+    """Double spends inherited from an account that was reissued twice, by wristband."""
     apart: set[bytes] = field(default_factory=set)
-    """Wristbands with money of an account that was moved from two records of its."""
+    """Wristbands funded by an account that was reissued from two different records."""
     dead: set[bytes] = field(default_factory=set)
 
 
 def read(entry: bytes, log: LogWriter) -> list[Tap]:
-    """The rules of mesh.entries.tap_validation, written again: what counts, as one fact or as two."""
+    """Reimplement mesh.entries.tap_validation. Return one tap per affected wristband, or none if invalid."""
     _, _, seq, _, _, _, body = cbor2.loads(entry[:-64])
     try:
         tap_id, operation, amount, witness, written, _, *about = cbor2.loads(body)
@@ -114,7 +114,7 @@ def reissued(tap: Tap, replaced: bytes, event: bytes, witness: bytes) -> list[Ta
 def expect(
     logs: Sequence[LogWriter], contested: dict[bytes, int], trusted: Callable[[bytes, LogWriter], bool] | None = None
 ) -> Expected:
-    """Fold a list of logs the slow way: every entry once, every rule in turn. `trusted` replaces what is contested."""
+    """Compute the expected state by brute force. `trusted`, if given, overrides `contested`."""
     entries = {entry: log for log in logs for entry in log.entries[1:]}
     if trusted is None:
         counts = {e: log for e, log in entries.items() if cbor2.loads(e[:-64])[2] < contested.get(log.log_id, 2**32)}
@@ -149,7 +149,7 @@ def expect(
 
 
 def add_doubled(posted: list[Tap], expected: Expected) -> None:
-    """An account that was moved twice holds every wristband that has some of its money, however often it moved on."""
+    """Block every wristband that descends, through any number of reissues, from an account reissued twice."""
     leaves = {(tap.log_id, tap.seq): tap for tap in posted if tap.leaves}
     moves = [tap for tap in posted if tap.replaces and (tap.log_id, tap.seq) in leaves]
 
@@ -173,7 +173,7 @@ def taps_in(entry: bytes, log: LogWriter) -> list[Tap]:
 
 
 def undoes(log: LogWriter, fields: list[object], tap: Tap, logs: Sequence[LogWriter]) -> bool:
-    """Same device, same tap id, and later: in the same log, or in one whose genesis knew of the tap."""
+    """Return True if the abort has the tap's device and id, and follows it in the same log or a successor log."""
     raw = fields[6]
     if not isinstance(raw, bytes) or len(raw) != 52:
         return False
@@ -205,7 +205,7 @@ def add_conflicts(card: bytes, posted: list[Tap], expected: Expected) -> None:
         expected.at_risk[card] = sum(sum(total) - min(total) for total in totals)
 
 
-# -- Evenings ------------------------------------------------------------------------------------------------------
+# -- Generated histories --------------------------------------------------------------------------------------------
 
 HAPPENS: Final = (
     "sale sale sale clone roll_back top_up issue retap abort restart fork odd void void refund payout reissue reissue"
@@ -214,26 +214,26 @@ HAPPENS: Final = (
 
 @dataclass
 class Evening:
-    """What happened, as logs; `contested` is what somebody proved about them."""
+    """A history's logs. `contested` maps a log id to its first untrusted seq."""
 
     logs: list[LogWriter]
     contested: dict[bytes, int] = field(default_factory=dict)
 
 
 @st.composite
-def errands(
+def other_operation(
     draw: st.DrawFn,
-    errand: str,
+    action: str,
     band: Wristband,
     bands: Sequence[Wristband],
-    said: Sequence[tuple[TapBody, EnrolledDevice]],
+    signed_taps: Sequence[tuple[TapBody, EnrolledDevice]],
     logs: dict[EnrolledDevice, LogWriter],
     device: EnrolledDevice,
 ) -> list[tuple[TapBody, EnrolledDevice]]:
-    """What else may be done with a wristband, by whoever may and by others."""
-    sales = [(tap, by) for tap, by in said if tap.operation in {2, 3}]
+    """Perform an operation other than a sale, whether or not the device's role allows it."""
+    sales = [(tap, by) for tap, by in signed_taps if tap.operation in {2, 3}]
     lost = [one for one in bands if one.sealed]
-    match errand:
+    match action:
         case "top_up":
             return [(band.top_up(logs[device], draw(st.integers(0, 3000))), device)]
         case "void" if sales:
@@ -259,10 +259,10 @@ def evenings(draw: st.DrawFn) -> Evening:
     all_logs = list(logs.values())
     bands = [Wristband(VENUE, number) for number in range(2)]
     shown: list[tuple[Wristband, bytes]] = [(band, b"") for band in bands]
-    said: list[tuple[TapBody, EnrolledDevice]] = []
+    signed_taps: list[tuple[TapBody, EnrolledDevice]] = []
     evening = Evening(all_logs)
     for band in bands[: draw(st.integers(0, 2))]:
-        said.append((band.issue(logs[TILL], 5000), TILL))
+        signed_taps.append((band.issue(logs[TILL], 5000), TILL))
         shown.append((band, band.sealed))
     for _ in range(draw(st.integers(3, 14))):
         band = draw(st.sampled_from(bands))
@@ -271,27 +271,29 @@ def evenings(draw: st.DrawFn) -> Evening:
         match draw(st.sampled_from(HAPPENS)):
             case "issue":
                 band.sealed = b""
-                said.append((band.issue(log, draw(st.integers(0, 3000))), device))
+                signed_taps.append((band.issue(log, draw(st.integers(0, 3000))), device))
             case "sale":
-                said.append((band.sell(log, draw(st.integers(0, 900))), device))
+                signed_taps.append((band.sell(log, draw(st.integers(0, 900))), device))
             case "clone":
                 bands.append(band.clone())
                 spenders = draw(st.permutations((band, bands[-1])))
                 bars = draw(st.permutations(BARS))
-                said += [(one.sell(logs[bar], 10 * len(said)), bar) for one, bar in zip(spenders, bars, strict=False)]
+                signed_taps += [
+                    (one.sell(logs[bar], 10 * len(signed_taps)), bar) for one, bar in zip(spenders, bars, strict=False)
+                ]
             case "roll_back":
                 band.sealed = draw(st.sampled_from([sealed for other, sealed in shown if other.card == band.card]))
-            case "retap" if said:
-                tap, author = draw(st.sampled_from(said))
+            case "retap" if signed_taps:
+                tap, author = draw(st.sampled_from(signed_taps))
                 if draw(st.booleans()):
                     log.append(Kind.TAP, tap.encode())
                 else:
                     band.tap(logs[author], Operation(tap.operation), 100, tap_id=tap.tap_id)
-            case "abort" if said:
-                tap, author = draw(st.sampled_from(said))
+            case "abort" if signed_taps:
+                tap, author = draw(st.sampled_from(signed_taps))
                 draw(st.sampled_from((logs[author], log))).abort(tap.tap_id, tap.written)
-            case "top_up" | "void" | "refund" | "payout" | "reissue" as errand:
-                said += draw(errands(errand, band, bands, said, logs, device))
+            case "top_up" | "void" | "refund" | "payout" | "reissue" as action:
+                signed_taps += draw(other_operation(action, band, bands, signed_taps, logs, device))
             case "restart":
                 logs[device] = LogWriter(
                     device, number=len(all_logs), known=[one for one in all_logs if one.device is device]
@@ -311,23 +313,23 @@ def evenings(draw: st.DrawFn) -> Evening:
 
 
 @dataclass(frozen=True)
-class Contest:
-    """Somebody proved that this log is contested from there on."""
+class Distrust:
+    """A notice that a log is untrusted from `seq` onwards."""
 
     log_id: bytes
     seq: int
 
 
-def pieces(evening: Evening, data: st.DataObject) -> list[EntryBatch | Contest]:
-    """The evening as it may arrive: runs of any length, some twice, in any order."""
-    found: list[EntryBatch | Contest] = [Contest(log_id, seq) for log_id, seq in evening.contested.items()]
+def draw_deliveries(evening: Evening, data: st.DataObject) -> list[EntryBatch | Distrust]:
+    """Split a history into shuffled batches of random length, with duplicates."""
+    found: list[EntryBatch | Distrust] = [Distrust(log_id, seq) for log_id, seq in evening.contested.items()]
     for log in evening.logs:
         found += runs_of(log, length=data.draw(st.integers(1, 4)))
     found += data.draw(st.lists(st.sampled_from(found), max_size=4))
     return data.draw(st.permutations(found))
 
 
-def view_of(arrived: Iterable[EntryBatch | Contest], logs: Sequence[LogWriter]) -> tuple[WristbandsView, list[bytes]]:
+def view_of(arrived: Iterable[EntryBatch | Distrust], logs: Sequence[LogWriter]) -> tuple[WristbandsView, list[bytes]]:
     view, reported = WristbandsView(), list[bytes]()
     genesis_of = {log.log_id: log.entries[0] for log in logs}
     for piece in arrived:
@@ -336,10 +338,10 @@ def view_of(arrived: Iterable[EntryBatch | Contest], logs: Sequence[LogWriter]) 
     return view, reported
 
 
-def reports(view: WristbandsView, arrived: Iterable[EntryBatch | Contest]) -> list[bytes]:
-    """The cards that a view reports while these arrive."""
-    told = (view.contest(p.log_id, p.seq) if isinstance(p, Contest) else view.fold(p) for p in arrived)
-    return [card for cards in told for card in cards]
+def reports(view: WristbandsView, arrived: Iterable[EntryBatch | Distrust]) -> list[bytes]:
+    """Apply the deliveries and return the wristbands that the view reports as double-spent."""
+    results = (view.contest(p.log_id, p.seq) if isinstance(p, Distrust) else view.fold(p) for p in arrived)
+    return [card for cards in results for card in cards]
 
 
 def places(conflict: Conflict) -> frozenset[tuple[bytes, int]]:

@@ -1,4 +1,4 @@
-"""What money is on one device only: the sums against a plain count, and receipts against a plain rule."""
+"""Unreplicated amounts and their acknowledgements, compared with a reference model."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_nothing_is_alone_where_everything_is_kept() -> None:
     assert sum_money_at_risk([]) == MoneyAtRisk() == MoneyAtRisk() + MoneyAtRisk()
 
 
-# -- Receipts ------------------------------------------------------------------------------------------------------
+# -- Acknowledgements -----------------------------------------------------------------------------------------------
 
 LOG: Final = log_of([(Operation.SALE, 650)] * 8)
 STRANGERS: Final = LogWriter(CROOK)

@@ -1,6 +1,6 @@
-"""The ledger books what readers count, in whatever order, pieces and repetitions the entries of an evening arrive.
+"""The ledger agrees with the readers regardless of entry order, batching and duplication.
 
-The oracle is the readers' view of cards, and for what a loss is a second reading of the raw entries.
+The oracle is the readers' wristband view. Losses are recomputed from the raw entries.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ HAPPENS: Final = (
 
 
 class Evening:
-    """Some wristbands at two tills and three bars, where most things go wrong that can."""
+    """A random history with many faults, at two tills and three bars."""
 
     def __init__(self, seed: int) -> None:
-        self.chance = chance = random.Random(seed)
+        self.rng = rng = random.Random(seed)
         self.venue = Venue("Books")
         self.tills = [LogWriter(self.venue.device(f"till {number}", Role.TILL)) for number in range(2)]
         self.bars = [LogWriter(self.venue.device(f"bar {number}", Role.READER)) for number in range(3)]
@@ -52,44 +52,44 @@ class Evening:
         self.bands = [Wristband(self.venue, number) for number in range(3)]
         for band in self.bands:
             band.issue(self.tills[0], 1000)
-        for _ in range(chance.randint(4, 14)):
-            getattr(self, chance.choice(HAPPENS))(chance.choice(self.bands), chance.choice(self.bars))
+        for _ in range(rng.randint(4, 14)):
+            getattr(self, rng.choice(HAPPENS))(rng.choice(self.bands), rng.choice(self.bars))
 
     def sell(self, band: Wristband, bar: LogWriter) -> None:
-        band.sell(bar, min(band.balance, self.chance.randint(1, 9) * 100))
+        band.sell(bar, min(band.balance, self.rng.randint(1, 9) * 100))
 
     def copy(self, band: Wristband, bar: LogWriter) -> None:
         self.bands.append(band.clone())
-        self.sell(self.bands[-1], self.chance.choice(self.bars))
+        self.sell(self.bands[-1], self.rng.choice(self.bars))
         self.sell(band, bar)
 
     def top_up(self, band: Wristband, bar: LogWriter) -> None:
-        band.top_up(self.chance.choice(self.tills), 500)
+        band.top_up(self.rng.choice(self.tills), 500)
 
     def give_up(self, band: Wristband, bar: LogWriter) -> None:
-        """An order is cancelled, and may be on the wristband all the same."""
-        given_up = band.propose(bar.device, Operation.SALE, min(band.balance, 200))
-        bar.abort(given_up.tap_id, given_up.written)
-        if self.chance.random() < 0.8:
-            band.sealed = given_up.written
+        """Abort a tap whose record may still have reached the wristband."""
+        aborted = band.propose(bar.device, Operation.SALE, min(band.balance, 200))
+        bar.abort(aborted.tap_id, aborted.written)
+        if self.rng.random() < 0.8:
+            band.sealed = aborted.written
 
     def take_back(self, band: Wristband, bar: LogWriter) -> None:
         tap = band.sell(bar, min(band.balance, 300))
-        self.chance.choice([bar, bar, *self.bars]).abort(tap.tap_id, tap.written)
+        self.rng.choice([bar, bar, *self.bars]).abort(tap.tap_id, tap.written)
 
     def misplace(self, band: Wristband, bar: LogWriter) -> None:
-        """Signed with a reader's key, in a log that is not for money."""
+        """Write a tap and an abort to a reader's control log, where they are invalid."""
         tap = band.sell(bar, min(band.balance, 200))
         self.control.abort(tap.tap_id, tap.written)
         band.sell(self.control, min(band.balance, 100))
 
     def fork(self, band: Wristband, bar: LogWriter) -> None:
-        self.rivals.append(bar.fork(self.chance.randint(1, len(bar.entries))))
+        self.rivals.append(bar.fork(self.rng.randint(1, len(bar.entries))))
         band.clone().sell(self.rivals[-1], min(band.balance, 50))
 
     def prove(self, band: Wristband, bar: LogWriter) -> None:
-        """The rival entry is in no log; only the proof tells of it."""
-        rival = bar.fork(self.chance.randint(1, len(bar.entries)))
+        """Publish a fork proof whose second entry is in no delivered log."""
+        rival = bar.fork(self.rng.randint(1, len(bar.entries)))
         rival.append(999, b"")
         if rival.head_seq < len(bar.entries):
             proof = prove_fork(bar.entries[0], bar.entries[rival.head_seq], rival.entries[-1], self.venue.root)
@@ -101,20 +101,20 @@ class Evening:
 
     def reissue(self, band: Wristband, bar: LogWriter) -> None:
         new = Wristband(self.venue, 100 + len(self.bands))
-        new.reissue(self.chance.choice(self.tills), band, band.balance)
+        new.reissue(self.rng.choice(self.tills), band, band.balance)
         self.bands.append(new)
 
     def bear(self, band: Wristband, bar: LogWriter) -> None:
-        """Both sides of a double spend are disowned, at different tills."""
+        """Reimburse both branches of a double spend, at different tills."""
         copy = band.clone()
         consumed = record_hash(band.sealed)[:16]
         least = min(band.balance, 200)
-        taps = [band.sell(bar, least), copy.sell(self.chance.choice(self.bars), least // 2)]
+        taps = [band.sell(bar, least), copy.sell(self.rng.choice(self.bars), least // 2)]
         for till, tap in zip(self.tills, taps, strict=True):
             till.append(Kind.BORNE, ReimbursementBody(band.card, consumed, tap.tap_id, 250).encode())
 
     def lose(self, band: Wristband, bar: LogWriter) -> None:
-        """A till dies with a top-up that no other device has."""
+        """Lose a till's log with an unreplicated top-up."""
         dead = LogWriter(self.tills[1].device, number=1 + len(self.lost))
         band.top_up(dead, 300)
         self.lost.add(dead.log_id)
@@ -128,7 +128,7 @@ class Evening:
 
 
 def readers(evening: Evening) -> DeviceViews:
-    """What a reader counts that holds all of it."""
+    """Build the views of a reader that has every entry."""
     views, at = DeviceViews(evening.venue.root), dict[tuple[bytes, int], set[bytes]]()
     for log in evening.logs:
         for seq, entry in enumerate(log.entries):
@@ -146,17 +146,17 @@ def readers(evening: Evening) -> DeviceViews:
     return views
 
 
-def cards_with_holes(evening: Evening, views: DeviceViews) -> set[bytes]:
-    """Cards of which a tap read a record that nobody is known to have written, nor to have given up."""
+def wristbands_with_gaps(evening: Evening, views: DeviceViews) -> set[bytes]:
+    """Return the wristbands on which a tap read a record that no known tap or abort wrote."""
     money = [log for log in evening.logs if log is not evening.control]
     written: defaultdict[bytes, set[bytes]] = defaultdict(set)
     read: defaultdict[bytes, set[bytes]] = defaultdict(set)
-    given_up: defaultdict[bytes, set[bytes]] = defaultdict(set)
+    aborted: defaultdict[bytes, set[bytes]] = defaultdict(set)
     for log in money:
         for seq, data in enumerate(log.entries):
             entry = decode_entry(data)
             if entry.kind == Kind.ABORT and views.trust.counts(log.log_id, seq, entry.id):
-                given_up[decode_abort(entry.body).written_hash].add(key_id(log.device.public_key))
+                aborted[decode_abort(entry.body).written_hash].add(key_id(log.device.public_key))
             if entry.kind == Kind.TAP:
                 tap = decode_tap(entry.body)
                 written[tap.written[1:9]].add(tap.written[:42])
@@ -165,7 +165,7 @@ def cards_with_holes(evening: Evening, views: DeviceViews) -> set[bytes]:
                     read[record[1:9]].add(record)
 
     def is_explained(card: bytes, record: bytes) -> bool:
-        by_its_writer = any(is_writer(record, writer) for writer in given_up[record_hash(record)])
+        by_its_writer = any(is_writer(record, writer) for writer in aborted[record_hash(record)])
         parents = [record_hash(one) for one in written[card]]
         return by_its_writer and any(is_parent(decode_record(record).parent, parent) for parent in parents)
 
@@ -174,18 +174,18 @@ def cards_with_holes(evening: Evening, views: DeviceViews) -> set[bytes]:
     }
 
 
-# -- The ledger's --------------------------------------------------------------------------------------------------
+# -- The ledger's side ----------------------------------------------------------------------------------------------
 
 
-def booked(evening: Evening, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
+def post_to_sqlite(evening: Evening, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
     with (
         tempfile.TemporaryDirectory() as directory,
         closing(SqliteLedger(Path(directory) / "settlement.db", evening.venue.root)) as ledger,
     ):
-        return booked_by(ledger, arriving)
+        return post_to(ledger, arriving)
 
 
-def booked_by(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
+def post_to(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
     for batch in arriving:
         ledger.accept(batch)
     report = ledger_report(ledger)
@@ -193,31 +193,31 @@ def booked_by(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedBatch]]) -
     return report
 
 
-def pieces(evening: Evening) -> list[OfferedBatch]:
-    """Short runs of every log, in order."""
-    runs = [run for log in evening.logs for run in runs_of(log, length=evening.chance.randint(1, 4))]
+def split_batches(evening: Evening) -> list[OfferedBatch]:
+    """Split every log into short, ordered batches."""
+    runs = [run for log in evening.logs for run in runs_of(log, length=evening.rng.randint(1, 4))]
     return [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in runs]
 
 
 @cache
-def booked_in_order(seed: int) -> tuple[Evening, list[OfferedBatch], dict[str, Any]]:
+def post_in_order(seed: int) -> tuple[Evening, list[OfferedBatch], dict[str, Any]]:
     evening = Evening(seed)
-    in_order = pieces(evening)
-    return evening, in_order, booked(evening, [in_order])
+    in_order = split_batches(evening)
+    return evening, in_order, post_to_sqlite(evening, [in_order])
 
 
 @pytest.mark.proves("S1.12")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(seed: int) -> None:
-    evening, in_order, books = booked_in_order(seed)
+    evening, in_order, books = post_in_order(seed)
     views = readers(evening)
-    # Every other time the first run of a log is there last: then all that follows it has to be sent again.
-    shuffled = evening.chance.sample([*in_order, *in_order[:5]], len(in_order) + min(5, len(in_order)))
-    logs = evening.chance.sample(evening.logs, len(evening.logs))
+    # A batch that arrives before its predecessor has to be sent again, so whole logs follow the shuffled batches.
+    shuffled = evening.rng.sample([*in_order, *in_order[:5]], len(in_order) + min(5, len(in_order)))
+    logs = evening.rng.sample(evening.logs, len(evening.logs))
     by_log = [[OfferedBatch(*run) for run in log.runs()] for log in logs]
-    assert booked(evening, [*([run] for run in shuffled), *by_log]) == books
+    assert post_to_sqlite(evening, [*([run] for run in shuffled), *by_log]) == books
     accounts = {card: views.cards.account(card) for card in views.cards.cards()}
-    unclear = cards_with_holes(evening, views)
+    unclear = wristbands_with_gaps(evening, views)
     debts = {card: -account.balance_minor for card, account in accounts.items() if account.balance_minor < 0}
     assert books["balanced"]
     assert books["accounts"]["card_liability"] == -sum(max(0, one.balance_minor) for one in accounts.values())
@@ -230,7 +230,7 @@ def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(seed: int) 
 
 
 def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
-    every = [booked_in_order(seed)[2] for seed in SEEDS]
+    every = [post_in_order(seed)[2] for seed in SEEDS]
     assert {name for books in every for name, amount in books["accounts"].items() if amount} == set(
         every[0]["accounts"]
     ) - {"moved"}
@@ -239,7 +239,7 @@ def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_ledger_without_a_database_books_the_same(seed: int) -> None:
-    evening, in_order, books = booked_in_order(seed)
+    evening, in_order, books = post_in_order(seed)
     ledger = VenueLedger(MemoryRows(), evening.venue.root)
     ledger.book_anew()
-    assert booked_by(ledger, [in_order]) == books
+    assert post_to(ledger, [in_order]) == books

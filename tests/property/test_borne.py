@@ -1,4 +1,4 @@
-"""What the venue bears of a copy's purchases, and what follows a reissue: the same in every order of arrival."""
+"""Reimbursements and reissues give the same result in every arrival order."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.view import WristbandStatus, WristbandsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE, evenings, pieces, taps_in, view_of
+from tests.property.card_evenings import BARS, TILL, VENUE, draw_deliveries, evenings, taps_in, view_of
 from tests.property.test_cards import balance, every_order
 
 DESK = VENUE.device("desk", Role.TILL)
 
 
-class Copied:
-    """EUR 20.00; its owner spent 1.00 and the copy 2.00, each at its own bar."""
+class ClonedWristband:
+    """A wristband with EUR 20.00. Its owner spent 1.00 at one bar and a clone spent 2.00 at another."""
 
     def __init__(self) -> None:
         self.till, self.one, self.other = LogWriter(TILL), LogWriter(BARS[0]), LogWriter(BARS[1])
@@ -33,73 +33,73 @@ class Copied:
         self.copy = self.band.clone()
         self.own, self.stolen = self.band.sell(self.one, 100), self.copy.sell(self.other, 200)
 
-    def disown(self, log: LogWriter, tap: TapBody, amount_minor: int) -> bytes:
+    def reimburse(self, log: LogWriter, tap: TapBody, amount_minor: int) -> bytes:
         consumed = hashlib.sha256(tap.witness[:RECORD_BYTES]).digest()[:16]
         return log.append(Kind.BORNE, ReimbursementBody(self.band.card, consumed, tap.tap_id, amount_minor).encode())
 
 
-def is_held(view: WristbandsView, band: Wristband) -> bool:
+def is_blocked(view: WristbandsView, band: Wristband) -> bool:
     return view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
 
 
 @pytest.mark.proves("C3")
 def test_the_owner_of_a_copied_wristband_gets_all_that_he_did_not_spend() -> None:
-    scene = Copied()
-    scene.disown(scene.till, scene.stolen, 200)
+    scene = ClonedWristband()
+    scene.reimburse(scene.till, scene.stolen, 200)
     scene.new.reissue(scene.till, scene.band, 1900)
     for view, _ in every_order(scene.till, scene.one, scene.other):
         assert (balance(view, scene.band), balance(view, scene.new)) == (0, 1900)
-        assert (is_held(view, scene.band), is_held(view, scene.new)) == (True, False)
+        assert (is_blocked(view, scene.band), is_blocked(view, scene.new)) == (True, False)
         assert [borne.amount_minor for borne in view.account(scene.band.card).borne] == [200]
         assert [conflict.at_risk_minor for conflict in view.conflicts(scene.band.card)] == [200]
 
 
 def test_the_venue_bears_no_more_than_the_disowned_side_took() -> None:
-    scene = Copied()
-    scene.disown(scene.till, scene.stolen, 5000)
+    scene = ClonedWristband()
+    scene.reimburse(scene.till, scene.stolen, 5000)
     scene.copy.sell(scene.other, 50)
     for view, _ in every_order(scene.till, scene.one, scene.other):
         assert balance(view, scene.band) == 2000 - 100
 
 
 def test_of_two_tills_that_have_not_heard_of_each_other_one_counts_whoever_is_heard_first() -> None:
-    scene, desk = Copied(), LogWriter(DESK)
-    entries = {scene.disown(scene.till, scene.stolen, 200): 200, scene.disown(desk, scene.own, 100): 100}
+    scene, desk = ClonedWristband(), LogWriter(DESK)
+    entries = {scene.reimburse(scene.till, scene.stolen, 200): 200, scene.reimburse(desk, scene.own, 100): 100}
     worth = entries[min(entries, key=lambda entry: hashlib.sha256(entry).digest())]
     for view, _ in every_order(scene.till, desk, scene.one, scene.other):
         assert balance(view, scene.band) == 1700 + worth
 
 
 def test_a_guest_who_remembers_after_the_reissue_gets_the_rest_as_well() -> None:
-    scene = Copied()
+    scene = ClonedWristband()
     scene.new.reissue(scene.till, scene.band, 1700)
-    scene.disown(scene.till, scene.stolen, 200)
+    scene.reimburse(scene.till, scene.stolen, 200)
     scene.band.sealed = record_after_reissue(scene.band.sealed)
     scene.new.reissue(scene.till, scene.band, 200)
     for order in permutations([scene.till, scene.one, scene.other]):
         view, _ = view_of([run for log in order for run in runs_of(log, 1)], order)
-        assert (balance(view, scene.band), balance(view, scene.new), is_held(view, scene.new)) == (0, 1900, False)
+        assert (balance(view, scene.band), balance(view, scene.new), is_blocked(view, scene.new)) == (0, 1900, False)
 
 
 def test_what_a_till_gave_up_a_reader_says_or_no_double_spend_shows_is_not_borne() -> None:
-    given_up, by_a_reader, no_double_spend = Copied(), Copied(), Copied()
-    identifier = hashlib.sha256(given_up.disown(given_up.till, given_up.stolen, 200)).digest()
+    given_up, by_a_reader, no_double_spend = ClonedWristband(), ClonedWristband(), ClonedWristband()
+    identifier = hashlib.sha256(given_up.reimburse(given_up.till, given_up.stolen, 200)).digest()
     given_up.till.append(Kind.ABORT, AbortBody(identifier[:16], identifier).encode())
-    by_a_reader.disown(by_a_reader.one, by_a_reader.stolen, 200)
+    by_a_reader.reimburse(by_a_reader.one, by_a_reader.stolen, 200)
     later = no_double_spend.copy.sell(no_double_spend.other, 10)
-    no_double_spend.disown(no_double_spend.till, later, 10)
+    no_double_spend.reimburse(no_double_spend.till, later, 10)
     for scene, left in ((given_up, 1700), (by_a_reader, 1700), (no_double_spend, 1690)):
         for view, _ in every_order(scene.till, scene.one, scene.other):
             assert balance(view, scene.band) == left
 
 
 def test_a_copy_that_was_copied_is_borne_once() -> None:
-    """The second double spend lies on the side that was disowned at the first: its taps are borne already."""
-    scene, third = Copied(), LogWriter(BARS[2])
+    """The second double spend is on the branch that the first reimbursement already covers."""
+    scene, third = ClonedWristband(), LogWriter(BARS[2])
     again = scene.copy.clone()
     stolen = scene.copy.sell(scene.other, 30), again.sell(third, 40)
-    scene.disown(scene.till, scene.stolen, 5000)
-    scene.disown(scene.till, stolen[1], 5000)
+    scene.reimburse(scene.till, scene.stolen, 5000)
+    scene.reimburse(scene.till, stolen[1], 5000)
     logs = [scene.till, scene.one, scene.other, third]
     for order in permutations(logs):
         view, _ = view_of([run for log in order for run in runs_of(log, 1)], logs)
@@ -108,7 +108,7 @@ def test_a_copy_that_was_copied_is_borne_once() -> None:
 
 @pytest.mark.proves("S1.20")
 def test_an_account_that_two_tills_moved_from_two_records_is_held_too() -> None:
-    """One had not heard of the last purchase, and neither of the other: no record was spent twice."""
+    """One till missed the last sale and neither knew of the other, so no record was consumed twice."""
     till, desk, bar = LogWriter(TILL), LogWriter(DESK), LogWriter(BARS[0])
     lost, one, other, after = (Wristband(VENUE, number) for number in range(4))
     lost.issue(till, 2000)
@@ -117,7 +117,7 @@ def test_an_account_that_two_tills_moved_from_two_records_is_held_too() -> None:
     other.reissue(desk, lost, 1500)
     after.reissue(desk, other, 1500)
     for view, _ in every_order(till, desk, bar):
-        assert [is_held(view, band) for band in (one, other, after)] == [True, True, True]
+        assert [is_blocked(view, band) for band in (one, other, after)] == [True, True, True]
 
 
 def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
@@ -130,21 +130,21 @@ def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
     lost.sealed = record_after_reissue(known)
     new.reissue(till, lost, 5000)
     for view, _ in every_order(till, cut_off):
-        assert (balance(view, lost), balance(view, new), is_held(view, new)) == (0, 6000, False)
+        assert (balance(view, lost), balance(view, new), is_blocked(view, new)) == (0, 6000, False)
 
 
 @settings(max_examples=40)
 @given(st.data())
 def test_two_nodes_agree_about_what_the_venue_bears_whatever_tills_say(data: st.DataObject) -> None:
-    """Claims about any tap of any evening, by whoever: forked, aborted, without a double spend, several for one."""
+    """Any device may claim any tap, including forked, aborted, undisputed and already claimed ones."""
     evening = data.draw(evenings())
     taps = [tap for log in evening.logs for entry in log.entries[1:] for tap in taps_in(entry, log)]
     for tap in data.draw(st.lists(st.sampled_from(taps), max_size=4)) if taps else []:
         by = data.draw(st.sampled_from(evening.logs))
         body = ReimbursementBody(tap.card, tap.consumed, tap.tap_id, data.draw(st.integers(1, 2000)))
         by.append(Kind.BORNE, body.encode())
-    one, _ = view_of(pieces(evening, data), evening.logs)
-    other, _ = view_of(pieces(evening, data), evening.logs)
+    one, _ = view_of(draw_deliveries(evening, data), evening.logs)
+    other, _ = view_of(draw_deliveries(evening, data), evening.logs)
     for card in one.cards():
         account = one.account(card)
         spent_twice = {branches.consumed for branches in account.conflicts}

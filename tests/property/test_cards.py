@@ -1,4 +1,4 @@
-"""The cards view against its oracle: any evening in any order, and small sets in every order."""
+"""The wristband view against its reference model: random histories, and small ones in every arrival order."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.property.card_evenings import (
     DEVICES,
     TILL,
     VENUE,
-    Contest,
+    Distrust,
     assert_as_expected,
+    draw_deliveries,
     evenings,
     expect,
-    pieces,
     places,
     reports,
     view_of,
@@ -38,7 +38,7 @@ from tests.property.card_evenings import (
 def test_any_evening_in_any_order_comes_to_what_the_rules_say(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     expected = expect(evening.logs, evening.contested)
-    arrived = pieces(evening, data)
+    arrived = draw_deliveries(evening, data)
     view, reported = view_of(arrived, evening.logs)
     assert_as_expected(view, expected)
     assert set(expected.conflicts) <= set(reported)
@@ -48,8 +48,8 @@ def test_any_evening_in_any_order_comes_to_what_the_rules_say(data: st.DataObjec
 @given(st.data())
 def test_two_nodes_that_got_the_evening_in_different_ways_agree_about_everything(data: st.DataObject) -> None:
     evening = data.draw(evenings())
-    one, _ = view_of(pieces(evening, data), evening.logs)
-    other, _ = view_of(pieces(evening, data), evening.logs)
+    one, _ = view_of(draw_deliveries(evening, data), evening.logs)
+    other, _ = view_of(draw_deliveries(evening, data), evening.logs)
     assert one.refused() == other.refused()
     assert set(one.cards()) == set(other.cards())
     for card in one.cards():
@@ -63,9 +63,9 @@ def test_two_nodes_that_got_the_evening_in_different_ways_agree_about_everything
 def every_order(
     *logs: LogWriter, contested: dict[bytes, int] | None = None
 ) -> Iterable[tuple[WristbandsView, list[bytes]]]:
-    """The view of these logs for each permutation of their entries, one by one."""
-    steps: list[EntryBatch | Contest] = [run for log in logs for run in runs_of(log, 1, length=1)]
-    steps += [Contest(log_id, seq) for log_id, seq in (contested or {}).items()]
+    """Yield the view and its reports for each permutation of the logs' entries."""
+    steps: list[EntryBatch | Distrust] = [run for log in logs for run in runs_of(log, 1, length=1)]
+    steps += [Distrust(log_id, seq) for log_id, seq in (contested or {}).items()]
     assert len(steps) <= 6
     for order in permutations(steps):
         yield view_of(order, logs)
@@ -111,7 +111,7 @@ def test_same_tap_id_written_twice_debits_once_and_holds_nobody() -> None:
 
 @pytest.mark.proves("S1.16")
 def test_one_tap_id_for_two_different_writes_of_one_device_debits_once() -> None:
-    """The intent came back from a restart, and the card was corrected in between: the same purchase all the same."""
+    """An intent resumed after a restart is the same purchase, even if the wristband changed in between."""
     till, bar = writers(0, 1)
     band = Wristband(VENUE, 1)
     band.issue(till, 2000)
@@ -188,7 +188,7 @@ def test_abort_that_undoes_one_of_two_branches_ends_the_conflict() -> None:
 
 @pytest.mark.parametrize("amount", range(100, 106))
 def test_conflict_that_an_abort_brings_to_light_is_reported_when_the_abort_comes_last(amount: int) -> None:
-    """One tap id for two records: the first tap is undone, so the second counts, and a clone spent what it read."""
+    """Two taps share an id. Aborting the first makes the second valid, and a clone consumed the same record."""
     till, bar, other = writers(0, 1, 2)
     band = Wristband(VENUE, 1)
     band.issue(till, 2000)
@@ -293,7 +293,7 @@ def test_control_entries_are_no_money() -> None:
 
 
 def test_conflict_with_a_void_is_reported_when_the_sale_that_it_names_comes_last() -> None:
-    """The void is in a later log of the bar's, which may arrive first: without its sale it is worth nothing."""
+    """The void is in a later log that may arrive first. It has no effect until its sale arrives."""
     till, bar, other = writers(0, 1, 2)
     band = Wristband(VENUE, 1)
     band.issue(till, 2000)
@@ -336,7 +336,7 @@ def test_one_account_moved_twice_holds_both_new_wristbands() -> None:
 
 @pytest.mark.proves("S1.20")
 def test_another_reissue_does_not_wash_off_that_one_account_was_moved_twice() -> None:
-    """Each of the two new wristbands shows all of the money; so would the ones after them."""
+    """Both new wristbands show the full balance, and so would their replacements."""
     till, desk = LogWriter(TILL), LogWriter(TILL, number=1)
     lost, one, other, after_one, after_other = (Wristband(VENUE, number) for number in range(5))
     lost.issue(till, 2000)

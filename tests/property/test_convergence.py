@@ -1,7 +1,6 @@
-"""Nodes that can reach each other come to hold the same, whatever order, cut, fork or missing beginning was on the way.
+"""Connected nodes converge despite reordering, broken links, forks and missing log prefixes.
 
-The oracle is as plain as can be: the set of all entries that anybody wrote. A failure names its seed; `World(seed)`
-plays it again.
+The oracle is the set of all written entries. A failure reports its seed, which `World(seed)` replays.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ SEEDS = st.integers(0, 2**32)
 
 
 def first_forks(written: set[bytes]) -> dict[bytes, int]:
-    """For each forked log the smallest seq at which two entries exist."""
+    """Return the lowest seq with two entries, for each forked log."""
     ids: defaultdict[tuple[bytes, int], set[bytes]] = defaultdict(set)
     for data in written:
         entry = decode_entry(data)
@@ -42,7 +41,7 @@ def first_forks(written: set[bytes]) -> dict[bytes, int]:
 
 
 def push(mote: Mote, author: EnrolledDevice, run: EntryBatch) -> bool:
-    """The author comes by, pushes one run of its log and goes; False if it was thrown out."""
+    """Connect as the author, push one batch and leave. Return False if the node closed the link."""
     puppet = Puppet(mote, author)
     puppet.send_run(run)
     taken = puppet.connected
@@ -66,7 +65,7 @@ def assert_converged(world: World) -> None:
 
 
 def disturb(world: World) -> None:
-    """What happens to links by chance."""
+    """Run some steps, and randomly break or add a link."""
     rng = world.random
     world.run(rng.randint(0, 20))
     if rng.random() < 0.1 and world.ends:
@@ -76,7 +75,7 @@ def disturb(world: World) -> None:
 
 
 def line_up(world: World) -> None:
-    """Every device can reach every other one, some only through the others."""
+    """Connect the nodes in a line."""
     for one, other in pairwise(world.motes):
         world.connect(one, other)
 
@@ -102,7 +101,7 @@ def test_honest_logs_become_equal_at_every_node(seed: int) -> None:
 @pytest.mark.proves("B2")
 @given(SEEDS)
 def test_forks_and_pieces_without_beginning_become_equal_proven_and_contested_everywhere(seed: int) -> None:
-    """A rogue pushes pieces of up to four branches, in any order, to anyone; forks are of equal height or longer."""
+    """A rogue pushes shuffled batches of up to four branches, of equal or greater height, to random nodes."""
     world = World(seed)
     rng = world.random
     motes = [world.join(device) for device in BARS]
@@ -206,7 +205,7 @@ def test_nodes_that_hold_the_same_exchange_nothing_but_hellos_and_digests(seed: 
 @pytest.mark.proves("B2")
 @given(SEEDS)
 def test_fork_right_above_a_bad_signature_travels_on_and_nobody_who_relays_it_is_blamed(seed: int) -> None:
-    """The author vouches for a bad signature with two different entries: no run may end between them."""
+    """Two different entries follow a badly signed one, at which no batch may end."""
     world = World(seed)
     motes = [world.join(device) for device in BARS]
     log = LogWriter(ROGUE, number=seed)

@@ -1,4 +1,4 @@
-"""Entries spread on trees that form, break and form again: everybody gets everything, and in a quiet mesh once."""
+"""Plumtree delivers every entry while trees break and heal, and exactly once in a stable mesh."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ KIND: Final = 99
 SEEDS = st.integers(0, 2**32)
 
 
-def graph(world: World, motes: list[Mote], extra: int) -> None:
-    """A random tree over all of them, and some links more."""
+def connect_randomly(world: World, motes: list[Mote], extra: int) -> None:
+    """Connect the nodes with a random spanning tree and `extra` more links."""
     for number in range(1, len(motes)):
         world.connect(motes[number], motes[world.random.randrange(number)])
     linked = {frozenset((id(end.owner), id(end.other.owner))) for end in world.ends if end.other is not None}
@@ -33,7 +33,7 @@ def graph(world: World, motes: list[Mote], extra: int) -> None:
 
 
 def distances(author: Mote) -> dict[str, int]:
-    """By device: over how many links it is reached from the author at least."""
+    """Return the minimum hop count from the author, by device name."""
     found, row, hops = {author.device.certificate.name: 0}, [author], 0
     while row:
         hops += 1
@@ -42,7 +42,7 @@ def distances(author: Mote) -> dict[str, int]:
     return found
 
 
-def said(world: World, kind: type[object]) -> int:
+def count_sent(world: World, kind: type[object]) -> int:
     return sum(each is kind for end in world.ends for each in end.sent)
 
 
@@ -57,7 +57,7 @@ def test_entries_reach_everybody_over_links_that_come_and_go(seed: int) -> None:
     logs = [
         mote.open_log(lane) for mote, lane in zip(motes, (Lane.MONEY, Lane.CONTROL, Lane.TELEMETRY) * 3, strict=False)
     ]
-    graph(world, motes, extra=rng.randint(0, 6))
+    connect_randomly(world, motes, extra=rng.randint(0, 6))
     branches = rogue_branches()
     for _ in range(40):
         number = rng.randrange(len(motes))
@@ -68,8 +68,8 @@ def test_entries_reach_everybody_over_links_that_come_and_go(seed: int) -> None:
         if rng.random() < 0.15:
             world.connect(*rng.sample(motes, 2))
         if rng.random() < 0.1:
-            visit(world, rng.choice(motes), rng.choice(branches))
-    graph(world, motes, extra=2)
+            push_branch(world, rng.choice(motes), rng.choice(branches))
+    connect_randomly(world, motes, extra=2)
     world.heal()
     assert len({mote.node.frontier.digest() for mote in motes}) == 1
     assert all(mote.store.everything() == world.written for mote in motes)
@@ -86,8 +86,8 @@ def rogue_branches() -> list[LogWriter]:
     return [log, fork]
 
 
-def visit(world: World, mote: Mote, log: LogWriter) -> None:
-    """A rogue author tells one of its stories to somebody, and goes."""
+def push_branch(world: World, mote: Mote, log: LogWriter) -> None:
+    """Push one branch of the rogue's log to a node, then disconnect."""
     puppet = Puppet(mote, ROGUE)
     for run in runs_of(log):
         puppet.send_run(run)
@@ -99,23 +99,23 @@ def visit(world: World, mote: Mote, log: LogWriter) -> None:
 @given(SEEDS, st.integers(0, 8))
 @pytest.mark.full
 def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int) -> None:
-    """The first entries show who has what twice; from then on a log has a tree, whatever the graph is."""
+    """Duplicates of the first entries prune any graph to a spanning tree."""
     world = World(seed)
     motes = [world.join(device) for device in BARS]
-    graph(world, motes, extra)
+    connect_randomly(world, motes, extra)
     author = world.random.choice(motes)
     log = author.open_log()
     for _ in range(2 * len(motes)):
         author.append(log, KIND, b"a tree is found")
         world.settle()
     assert len({mote.node.frontier.digest() for mote in motes}) == 1
-    before, asked = said(world, BatchMessage), said(world, Prune)
+    before, asked = count_sent(world, BatchMessage), count_sent(world, Prune)
     for _ in range(5):
         author.append(log, KIND, b"on the tree")
         world.settle()
     assert len({mote.node.frontier.digest() for mote in motes}) == 1
-    assert said(world, BatchMessage) - before == 5 * (len(motes) - 1)
-    assert said(world, Prune) == asked
+    assert count_sent(world, BatchMessage) - before == 5 * (len(motes) - 1)
+    assert count_sent(world, Prune) == asked
     assert asked <= 4 * len(world.ends)
 
 
@@ -123,10 +123,10 @@ def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int)
 @given(SEEDS, st.integers(0, 8))
 @pytest.mark.full
 def test_trees_become_as_short_as_the_graph_lets_them(seed: int, extra: int) -> None:
-    """Each log comes to each node over the fewest links there are, whatever the first entries did."""
+    """Each log converges on shortest paths, whichever routes its first entries took."""
     world = World(seed)
     motes = [world.join(device) for device in BARS]
-    graph(world, motes, extra)
+    connect_randomly(world, motes, extra)
     author = world.random.choice(motes)
     log = author.open_log()
     for _ in range(3 * len(motes)):

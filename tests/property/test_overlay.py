@@ -1,4 +1,4 @@
-"""What comes of many overlay policies together: graphs that are connected, stay so, and become so again."""
+"""The overlay graph becomes connected, stays connected and heals after partitions."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_300_devices_on_one_network_are_one_graph_of_few_links_and_a_third_of_th
     world.run(SILENCE_S + 5)
     degrees = world.degrees()
     assert len(world.parts()) == 1
-    # Whoever is just being exchanged is one link short for the moment that the next takes.
+    # A node that is rotating a link is briefly one link short.
     assert sum(degree < LINKS_WANTED for degree in degrees) <= 3
     assert min(degrees) >= LINKS_WANTED - 1
     assert max(node.most for node in nodes) <= MOST
@@ -111,7 +111,7 @@ def test_gateway_keeps_two_links_in_each_zone_and_replaces_them() -> None:
 @settings(max_examples=8, deadline=None)
 @pytest.mark.full
 def test_parts_in_which_everybody_has_links_enough_become_one_again(seed: int, count: int) -> None:
-    """Nobody lacks a link, so only rotation joins them; and what was out of reach is what failed to answer before."""
+    """No node lacks a link, so only rotation can join the partitions, by redialling peers that failed before."""
     world = Overlays(seed)
     nodes = world.all_together(2 * count)
     world.run(2)
@@ -154,8 +154,8 @@ ADDRESSES = ("10.0.0.1:7000", "10.0.0.2:7000")
 ZONES = ("north", "north", "south", "east")
 
 
-class Stage:
-    """One policy to which chance happens; a carrier that keeps the rules of the interface, and no others."""
+class RandomDriver:
+    """Drives one overlay with random events, constrained only by its interface contract."""
 
     def __init__(self, chance: random.Random, *, bridges: bool) -> None:
         self.chance = chance
@@ -215,7 +215,7 @@ class Stage:
 @given(SEEDS, st.booleans())
 @settings(max_examples=60, deadline=None)
 def test_whatever_happens_dials_stay_few_nobody_is_dialled_twice_and_time_goes_on(seed: int, bridges: bool) -> None:
-    stage = Stage(random.Random(seed), bridges=bridges)
+    stage = RandomDriver(random.Random(seed), bridges=bridges)
     for _ in range(300):
         stage.now = max(stage.now, min(stage.overlay.deadline(), stage.now + stage.chance.uniform(0, 20)))
         for effect in stage.overlay.handle(stage.event(), stage.now):

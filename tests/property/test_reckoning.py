@@ -1,6 +1,6 @@
-"""A stranger's reckoning comes to what our readers and the settlement service say, to the cent.
+"""An independent audit agrees with the readers and the ledger to the cent.
 
-The oracle is `experiments/016_reckoning/run.py`: it was written from docs/spec/ and imports nothing of the product.
+The oracle, `experiments/016_reckoning/run.py`, was written from docs/spec/ and imports no production code.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from mesh.views.wristbands.reissues import record_after_reissue
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.card_evenings import VENUE, evenings
 from tests.property.test_books import Evening
-from tests.property.test_revocation import CONTROL, words
+from tests.property.test_revocation import CONTROL, revocations
 
 PROGRAM: Final = Path(__file__).resolve().parents[2] / "experiments/016_reckoning/run.py"
 MAC_KEY: Final = bytes(16)
@@ -61,34 +61,34 @@ def load(path: Path) -> ModuleType:
     return module
 
 
-RECKONING: Final = load(PROGRAM)
+AUDITOR: Final = load(PROGRAM)
 
 
-# -- Nights --------------------------------------------------------------------------------------------------------
+# -- Generated histories --------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
 class Night:
-    """What was signed at a venue."""
+    """A venue's root certificate and all its logs."""
 
     root: VenueRoot
     logs: Sequence[LogWriter]
 
 
-class Busy(Evening):
-    """An evening of the ledger's test that goes on: with small chips, cash, corrections, restarts and revocations."""
+class ExtendedEvening(Evening):
+    """The ledger test's history, extended with small chips, cash, corrections, restarts and revocations."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.bands.append(Wristband(self.venue, 50, MAC_KEY))
         self.bands[-1].issue(self.tills[0], 1000)
-        for _ in range(self.chance.randint(8, 24)):
-            getattr(self, self.chance.choice(GOES_ON))(self.chance.choice(self.bands), self.chance.choice(self.bars))
-        if self.chance.random() < 0.5:
-            self.revoke_as_usual(self.chance.choice(self.bars))
+        for _ in range(self.rng.randint(8, 24)):
+            getattr(self, self.rng.choice(GOES_ON))(self.rng.choice(self.bands), self.rng.choice(self.bars))
+        if self.rng.random() < 0.5:
+            self.revoke_as_usual(self.rng.choice(self.bars))
 
     def revoke_as_usual(self, bar: LogWriter) -> None:
-        """With everything that it signed inside the cut."""
+        """Revoke a device with a cutoff that keeps all its entries valid."""
         logs = sorted((log for log in self.logs if log.device is bar.device), key=lambda log: log.log_id)
         places = {log.log_id: (log, log.head_seq) for log in logs}
         self.control.append(Kind.REVOCATION, self.venue.revocation(bar.device, *places.values(), number=9))
@@ -98,17 +98,17 @@ class Busy(Evening):
             super().prove(band, bar)
 
     def refund(self, band: Wristband, bar: LogWriter) -> None:
-        band.tap(self.chance.choice(self.tills), Operation.REFUND, 150)
+        band.tap(self.rng.choice(self.tills), Operation.REFUND, 150)
 
     def pay_out(self, band: Wristband, bar: LogWriter) -> None:
-        band.tap(self.chance.choice(self.tills), Operation.PAYOUT, min(band.balance, 400))
+        band.tap(self.rng.choice(self.tills), Operation.PAYOUT, min(band.balance, 400))
 
     def correct(self, band: Wristband, bar: LogWriter) -> None:
-        band.reissue(self.chance.choice(self.tills), band, 50)
+        band.reissue(self.rng.choice(self.tills), band, 50)
 
     def follow(self, band: Wristband, bar: LogWriter) -> None:
-        """A reissue, and another one for what is believed to have turned up since."""
-        new, till = Wristband(self.venue, 100 + len(self.bands)), self.chance.choice(self.tills)
+        """Reissue a wristband, then reissue it again for credit that arrived late."""
+        new, till = Wristband(self.venue, 100 + len(self.bands)), self.rng.choice(self.tills)
         new.reissue(till, band, band.balance)
         band.sealed = record_after_reissue(band.sealed)
         new.reissue(till, band, 100)
@@ -117,64 +117,64 @@ class Busy(Evening):
     def void_twice(self, band: Wristband, bar: LogWriter) -> None:
         sale = band.sell(bar, min(band.balance, 400))
         for _ in range(2):
-            band.void(bar, sale, self.chance.choice([sale.amount_minor, sale.amount_minor // 2]))
+            band.void(bar, sale, self.rng.choice([sale.amount_minor, sale.amount_minor // 2]))
 
     def sign_twice(self, band: Wristband, bar: LogWriter) -> None:
         bar.append(Kind.TAP, band.sell(bar, min(band.balance, 70)).encode())
 
     def restart(self, band: Wristband, bar: LogWriter) -> None:
-        """The new process gives up an order of the old one, or takes it back. The old log may have forked there."""
+        """Restart a reader, which aborts or voids its previous sale. The old log may fork at that sale."""
         tap = band.sell(bar, min(band.balance, 120))
         self.rivals.append(bar)
-        if self.chance.random() < 0.4:
+        if self.rng.random() < 0.4:
             self.rivals.append(bar.fork(bar.head_seq))
             self.rivals[-1].append(999, b"")
         new = LogWriter(bar.device, number=100 + len(self.rivals), known=[bar])
         self.bars[self.bars.index(bar)] = new
-        if self.chance.random() < 0.5:
+        if self.rng.random() < 0.5:
             new.abort(tap.tap_id, tap.written)
         else:
             band.void(new, tap)
 
     def forge(self, band: Wristband, bar: LogWriter) -> None:
-        """A signature that does not verify, in a log that goes on."""
+        """Append a badly signed entry followed by a valid one."""
         bar.append_forged(999, b"")
         bar.append(999, b"")
 
     def revoke(self, band: Wristband, bar: LogWriter) -> None:
-        """With a cut somewhere in one of its logs, or without any."""
-        cut = [(bar, self.chance.randint(0, bar.head_seq))] if self.chance.random() < 0.8 else []
-        number = self.chance.randint(1, 3)
+        """Revoke a device with a random cutoff in one log, or with none."""
+        cut = [(bar, self.rng.randint(0, bar.head_seq))] if self.rng.random() < 0.8 else []
+        number = self.rng.randint(1, 3)
         self.control.append(Kind.REVOCATION, self.venue.revocation(bar.device, *cut, number=number))
 
 
 @st.composite
 def nights(draw: st.DrawFn) -> Night:
-    """Most are busy; in the others devices sign whatever they like."""
+    """Generate mostly realistic histories, and some in which devices sign arbitrary taps."""
     if draw(st.integers(0, 3)):
-        busy = Busy(draw(st.integers(0, 2**32)))
+        busy = ExtendedEvening(draw(st.integers(0, 2**32)))
         return Night(busy.venue.root, [document(busy.venue, draw(RULES)), *busy.logs])
     evening = draw(evenings())
     office = LogWriter(CONTROL, Lane.CONTROL)
-    for word in draw(words(evening)):
+    for word in draw(revocations(evening)):
         office.append(Kind.REVOCATION, word.body)
     return Night(VENUE.root, [document(VENUE, draw(RULES)), office, *evening.logs])
 
 
 def document(venue: Venue, rules: int) -> LogWriter:
-    """A manager says by which rules of money the event goes."""
+    """Return a manager's log whose venue configuration selects this version of the money rules."""
     log = LogWriter(venue.device("manager of rules", Role.MANAGER), Lane.CONTROL)
     fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), rules=rules)
     log.append(Kind.VENUE_CHANGE, make_initial_change(log.log_id, fields))
     return log
 
 
-def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[EntryBatch]:
-    """What arrived: each log whole or up to somewhere, in runs, none of which ends with a bad signature."""
+def cut(logs: Sequence[LogWriter], rng: random.Random) -> list[EntryBatch]:
+    """Split each log, or a random prefix of it, into batches that end with a valid signature."""
     runs = []
     for log in logs:
-        length = len(log.entries) if chance.random() < 0.6 else chance.randint(1, len(log.entries))
-        step = chance.randint(1, 4)
+        length = len(log.entries) if rng.random() < 0.6 else rng.randint(1, len(log.entries))
+        step = rng.randint(1, 4)
         piece: list[bytes] = []
         for seq, entry in enumerate(log.entries[:length], 1):
             piece.append(entry)
@@ -184,11 +184,11 @@ def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[EntryBatch]:
     return runs
 
 
-# -- What our code says --------------------------------------------------------------------------------------------
+# -- Results of the production code ---------------------------------------------------------------------------------
 
 
-class Arrived:
-    """Runs in some order; the first one of each log is among them."""
+class Deliveries:
+    """Delivered batches in any order, including each log's genesis."""
 
     def __init__(self, root: VenueRoot, runs: Sequence[EntryBatch]) -> None:
         self.root, self.runs = root, runs
@@ -199,29 +199,29 @@ class Arrived:
             self.forged += [(run.log_id, seq) for seq in find_bad_signatures(run.first_seq, run.entries, log_key)]
 
     def contested(self) -> dict[bytes, int]:
-        """What the node of a device tells its views: which logs forked or have a bad signature, and from where."""
+        """Return the first untrusted seq of each forked or badly signed log, as a node would report it."""
         proven = []
-        for entry in self.said(Kind.FORK_PROOF):
+        for entry in self.control_entries(Kind.FORK_PROOF):
             proof = check_fork_proof(entry.body, self.root)
             proven += [(proof.log_id, proof.seq)] if proof.log_id in self.genesis_of else []
         seen = {(run.log_id, seq, entry) for run in self.runs for seq, entry in enumerate(run.entries, run.first_seq)}
         forked = [place for place, times in Counter((log_id, seq) for log_id, seq, _ in seen).items() if times > 1]
         return dict(sorted([*self.forged, *forked, *proven], reverse=True))
 
-    def said(self, kind: Kind) -> list[Entry]:
-        """Entries of this kind in control logs."""
+    def control_entries(self, kind: Kind) -> list[Entry]:
+        """Return the entries of this kind in control logs."""
         control = [run for run in self.runs if self.genesis_of[run.log_id].lane is Lane.CONTROL]
         return [entry for run in control for entry in map(decode_entry, run.entries) if entry.kind == kind]
 
 
-def ledger_says(arrived: Arrived) -> dict[str, Any]:
+def build_ledger_report(arrived: Deliveries) -> dict[str, Any]:
     offered = [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in arrived.runs]
     with (
         tempfile.TemporaryDirectory() as directory,
         closing(SqliteLedger(Path(directory) / "settlement.db", arrived.root)) as ledger,
     ):
         for _ in offered:
-            # What came before its predecessor is asked for again.
+            # Retry batches that arrived before their predecessors.
             if all(outcome.code is not BatchStatus.NEED for outcome in ledger.accept(offered)):
                 break
         while arrived.forged and (work := ledger.next_unverified(1000)):
@@ -229,27 +229,25 @@ def ledger_says(arrived: Arrived) -> dict[str, Any]:
         return ledger_report(ledger)
 
 
-def device_says(arrived: Arrived) -> DeviceViews:
+def build_views(arrived: Deliveries) -> DeviceViews:
     views, contested = DeviceViews(arrived.root), arrived.contested()
     for run in sorted(arrived.runs, key=lambda run: run.first_seq > 0):
         genesis = arrived.genesis_of[run.log_id]
         views.fold(run, genesis, contested.get(run.log_id))
-    for entry in arrived.said(Kind.REVOCATION):
+    for entry in arrived.control_entries(Kind.REVOCATION):
         views.cards.revoke(parse_revocation(entry.body, arrived.root))
     return views
 
 
-# -- Both ----------------------------------------------------------------------------------------------------------
+# -- Comparison -----------------------------------------------------------------------------------------------------
 
 
-def reckon(arrived: Arrived, chance: random.Random, rules: int) -> Any:
+def audit(arrived: Deliveries, rng: random.Random, rules: int) -> Any:
     entries = [entry for run in arrived.runs for entry in run.entries]
-    return RECKONING.reckon(
-        ssl.DER_cert_to_PEM_cert(arrived.root.der).encode(), chance.sample(entries, len(entries)), rules
-    )
+    return AUDITOR.audit(ssl.DER_cert_to_PEM_cert(arrived.root.der).encode(), rng.sample(entries, len(entries)), rules)
 
 
-def assert_as_the_ledger_says(books: Any, report: dict[str, Any]) -> None:
+def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
     assert {name: books.accounts[name] for name in report["accounts"]} == report["accounts"]
     assert sum(books.accounts.values()) == 0
     cash = Counter[str]()
@@ -268,7 +266,7 @@ def assert_as_the_ledger_says(books: Any, report: dict[str, Any]) -> None:
     }
 
 
-def assert_as_a_device_says(books: Any, views: DeviceViews) -> None:
+def assert_matches_views(books: Any, views: DeviceViews) -> None:
     assert books.balances == Counter({card: views.cards.account(card).balance_minor for card in views.cards.cards()})
     sold, sales = Counter[bytes](), Counter[bytes]()
     for fact in views.cards.counted():
@@ -283,22 +281,20 @@ def assert_as_a_device_says(books: Any, views: DeviceViews) -> None:
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))
 def test_a_stranger_comes_to_the_books_of_the_settlement_service_and_of_every_device(night: Night, seed: int) -> None:
-    chance = random.Random(seed)
-    runs = cut(night.logs, chance)
-    runs += chance.choices(runs, k=4)
-    arrived = Arrived(night.root, chance.sample(runs, len(runs)))
-    views = device_says(arrived)
-    books = reckon(arrived, chance, views.money_rules())
-    assert_as_the_ledger_says(books, ledger_says(arrived))
-    assert_as_a_device_says(books, views)
+    rng = random.Random(seed)
+    runs = cut(night.logs, rng)
+    runs += rng.choices(runs, k=4)
+    arrived = Deliveries(night.root, rng.sample(runs, len(runs)))
+    views = build_views(arrived)
+    books = audit(arrived, rng, views.money_rules())
+    assert_matches_ledger(books, build_ledger_report(arrived))
+    assert_matches_views(books, views)
 
 
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))
 def test_a_stranger_and_a_device_that_lack_the_same_entries_say_the_same(night: Night, seed: int) -> None:
-    chance = random.Random(seed)
-    arrived = Arrived(
-        night.root, [run for run in cut(night.logs, chance) if run.first_seq == 0 or chance.random() < 0.8]
-    )
-    views = device_says(arrived)
-    assert_as_a_device_says(reckon(arrived, chance, views.money_rules()), views)
+    rng = random.Random(seed)
+    arrived = Deliveries(night.root, [run for run in cut(night.logs, rng) if run.first_seq == 0 or rng.random() < 0.8])
+    views = build_views(arrived)
+    assert_matches_views(audit(arrived, rng, views.money_rules()), views)

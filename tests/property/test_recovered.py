@@ -1,7 +1,7 @@
-"""What is recovered of lost disks, against an oracle that was there: it knows every tap that ever happened.
+"""Recovery after disk loss, compared with an oracle that knows every tap.
 
-A draw makes an evening without thieves; then entries are lost: the end of logs, pieces out of the middle, whole logs.
-Whatever is left must come to the truth wherever a card was seen again, and claim nothing beyond.
+An honest history loses log suffixes, inner ranges or whole logs. Recovery must be exact for each wristband that was
+seen again, and must infer nothing else.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ TILL: Final = 2
 
 
 @dataclass(frozen=True)
-class Happened:
-    """One tap as it really was."""
+class ActualTap:
+    """The ground truth of one tap."""
 
     card: bytes
     write: int
@@ -41,21 +41,19 @@ class Happened:
 
 @dataclass
 class Evening:
-    """Everything that was signed, and what it was."""
-
     logs: list[LogWriter]
-    taps: list[Happened]
+    taps: list[ActualTap]
 
 
 @st.composite
 def evenings(draw: st.DrawFn) -> Evening:
     logs = [LogWriter(device) for device in DEVICES]
     bands = [Wristband(VENUE, number) for number in range(draw(st.integers(1, 3)))]
-    taps: list[Happened] = []
+    taps: list[ActualTap] = []
 
     def happened(band: Wristband, device: int, spent: int, credited: int) -> None:
         assert band.record is not None
-        taps.append(Happened(band.card, band.record.seq, device, logs[device].head_seq, spent, credited))
+        taps.append(ActualTap(band.card, band.record.seq, device, logs[device].head_seq, spent, credited))
 
     for band in bands:
         band.issue(logs[TILL], 5000)
@@ -71,8 +69,8 @@ def evenings(draw: st.DrawFn) -> Evening:
     return Evening(logs, taps)
 
 
-def left_over(evening: Evening, lost: set[tuple[int, int]]) -> list[EntryBatch]:
-    """What is held, one entry a run."""
+def surviving_batches(evening: Evening, lost: set[tuple[int, int]]) -> list[EntryBatch]:
+    """Return the surviving entries, one per batch."""
     return [
         validate_batch(log.log_id, [entry])
         for device, log in enumerate(evening.logs)
@@ -82,7 +80,7 @@ def left_over(evening: Evening, lost: set[tuple[int, int]]) -> list[EntryBatch]:
 
 
 def view_of(evening: Evening, runs: list[EntryBatch], cards: WristbandsView | None = None) -> RecoveryView:
-    """The view of these runs; `cards` is what it takes the accounts from, for who asks it too."""
+    """Build a recovery view. Pass `cards` to inspect the underlying wristband view too."""
     cards, devices = cards or WristbandsView(), DevicesView(VENUE.root)
     view = RecoveryView(cards, devices, VENUE.root)
     for log in evening.logs:
@@ -96,7 +94,7 @@ def view_of(evening: Evening, runs: list[EntryBatch], cards: WristbandsView | No
 
 
 def losses(data: st.DataObject, evening: Evening) -> set[tuple[int, int]]:
-    """Any entries of the lost device but its genesis, and now and then some of the others'."""
+    """Choose entries to lose: any taps of the lost device, and sometimes a few of other devices."""
     places = [(tap.device, tap.seq) for tap in evening.taps]
     own = [place for place in places if place[0] == 0]
     gone = set(data.draw(st.lists(st.sampled_from(own), unique=True))) if own else set()
@@ -110,7 +108,7 @@ def losses(data: st.DataObject, evening: Evening) -> set[tuple[int, int]]:
 def test_held_and_shown_and_holes_are_the_truth_wherever_a_card_is_seen_again(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     lost = losses(data, evening)
-    view = view_of(evening, left_over(evening, lost))
+    view = view_of(evening, surviving_batches(evening, lost))
     shown = view.all_shown()
     told = {(one.card, write) for one in shown for write in range(one.gap.first_seq, one.gap.last_seq + 1)}
     assert len(told) == sum(one.gap.writes for one in shown), "no write is told of twice"
@@ -130,7 +128,7 @@ def test_held_and_shown_and_holes_are_the_truth_wherever_a_card_is_seen_again(da
 def test_each_write_that_a_wristband_shows_alone_has_its_writer_and_its_amount(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     lost = losses(data, evening)
-    left = view_of(evening, left_over(evening, lost)).recover({LOST.certificate.serial})
+    left = view_of(evening, surviving_batches(evening, lost)).recover({LOST.certificate.serial})
     truth = {(tap.card, tap.write): tap for tap in evening.taps}
     for one in left.shown:
         tap = truth[one.card, one.gap.last_seq]
@@ -147,10 +145,10 @@ def test_each_write_that_a_wristband_shows_alone_has_its_writer_and_its_amount(d
 @pytest.mark.proves("B6")
 @given(data=st.data())
 def test_sales_that_nobody_can_tell_of_are_within_the_bound(data: st.DataObject) -> None:
-    """Only the lost device's entries are gone: then the wristbands, as last seen, bound what it sold unseen."""
+    """If only the lost device's entries are missing, the last seen balances bound its unknown sales."""
     evening = data.draw(evenings())
     lost = {place for place in losses(data, evening) if place[0] == 0}
-    view = view_of(evening, left_over(evening, lost))
+    view = view_of(evening, surviving_batches(evening, lost))
     left = view.recover({LOST.certificate.serial})
     told = {(one.card, w) for one in view.all_shown() for w in range(one.gap.first_seq, one.gap.last_seq + 1)}
     unseen = [tap for tap in evening.taps if (tap.device, tap.seq) in lost and (tap.card, tap.write) not in told]
@@ -162,7 +160,7 @@ def test_sales_that_nobody_can_tell_of_are_within_the_bound(data: st.DataObject)
 @given(data=st.data())
 def test_order_in_which_entries_came_back_makes_no_difference(data: st.DataObject) -> None:
     evening = data.draw(evenings())
-    runs = left_over(evening, losses(data, evening))
+    runs = surviving_batches(evening, losses(data, evening))
     serials = {LOST.certificate.serial}
     again = data.draw(st.permutations([*runs, *data.draw(st.lists(st.sampled_from(runs), max_size=5))]))
     one, other = view_of(evening, runs), view_of(evening, again)
@@ -173,11 +171,11 @@ def test_order_in_which_entries_came_back_makes_no_difference(data: st.DataObjec
 @pytest.mark.proves("B6", "S1.20")
 @given(data=st.data())
 def test_account_is_off_by_exactly_the_holes_and_holds_nobody(data: st.DataObject) -> None:
-    """The ledger counts signed entries only. With the holes it says what the wristband showed when last seen."""
+    """The account covers only signed entries. Adding the gaps gives the wristband's last seen balance."""
     evening = data.draw(evenings())
     lost = losses(data, evening)
     cards = WristbandsView()
-    shown = view_of(evening, left_over(evening, lost), cards).all_shown()
+    shown = view_of(evening, surviving_batches(evening, lost), cards).all_shown()
     assert cards.all_conflicts() == []
     for card in cards.cards():
         taps = [tap for tap in evening.taps if tap.card == card]

@@ -1,7 +1,7 @@
-"""Revocations, forks and entries in any order, path and partition come to the same thing everywhere.
+"""Revocations, forks and entries converge regardless of order, route and partitions.
 
-The oracle knows nothing of the views: it reads raw entries, walks back from each cut by `prev`, and folds what is left
-with the oracle of `test_cards.py`.
+The oracle does not use the views. It follows `prev` back from each cutoff through the raw entries, and passes the valid
+ones to the reference model in `card_evenings.py`.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ from tests.harness import Mote, World, runs_of
 from tests.property.card_evenings import (
     DEVICES,
     VENUE,
-    Contest,
+    Distrust,
     Evening,
     Expected,
     assert_as_expected,
+    draw_deliveries,
     evenings,
     expect,
-    pieces,
 )
 
 CONTROL: Final = VENUE.device("office", Role.MANAGER)
@@ -53,27 +53,25 @@ Trusted = Callable[[bytes, LogWriter], bool]
 
 
 @dataclass(frozen=True)
-class Word:
-    """One statement of the authority, as the oracle sees it."""
-
+class Revocation:
     device: EnrolledDevice
     number: int
     cut: dict[bytes, tuple[int, bytes]]
     body: bytes
 
 
-def trusted_by(words: Sequence[Word], held: Iterable[bytes], contested: dict[bytes, int]) -> Trusted:
-    """The rules of docs/spec/revocation.md over a set of held entries, written again."""
-    entries = {hashlib.sha256(data).digest(): cbor2.loads(data[:-64]) for data in held}
+def trusted_by(revocations: Sequence[Revocation], stored: Iterable[bytes], contested: dict[bytes, int]) -> Trusted:
+    """Reimplement docs/spec/revocation.md over a set of stored entries."""
+    entries = {hashlib.sha256(data).digest(): cbor2.loads(data[:-64]) for data in stored}
     highest: dict[int, int] = defaultdict(int)
-    for word in words:
-        serial = word.device.certificate.serial
-        highest[serial] = max(highest[serial], word.number)
+    for statement in revocations:
+        serial = statement.device.certificate.serial
+        highest[serial] = max(highest[serial], statement.number)
     allowed: dict[int, set[bytes]] = {}
-    for word in words:
-        serial = word.device.certificate.serial
-        if word.number == highest[serial]:
-            chain = ancestors(word, entries)
+    for statement in revocations:
+        serial = statement.device.certificate.serial
+        if statement.number == highest[serial]:
+            chain = ancestors(statement, entries)
             allowed[serial] = allowed[serial] & chain if serial in allowed else chain
 
     def trusted(data: bytes, log: LogWriter) -> bool:
@@ -85,10 +83,10 @@ def trusted_by(words: Sequence[Word], held: Iterable[bytes], contested: dict[byt
     return trusted
 
 
-def ancestors(word: Word, entries: dict[bytes, list[object]]) -> set[bytes]:
-    """Every held entry that a cut names or that comes before it, in the logs of the word's own device."""
+def ancestors(statement: Revocation, entries: dict[bytes, list[object]]) -> set[bytes]:
+    """Return the ids of the revoked device's stored entries at or before a cutoff."""
     found: set[bytes] = set()
-    for log_id, (seq, identifier) in word.cut.items():
+    for log_id, (seq, identifier) in statement.cut.items():
         at = identifier
         while at in entries:
             _, named, its_seq, prev, *_ = entries[at]
@@ -100,13 +98,13 @@ def ancestors(word: Word, entries: dict[bytes, list[object]]) -> set[bytes]:
     return found
 
 
-# -- What the authority says ---------------------------------------------------------------------------------------
+# -- Generated revocations ------------------------------------------------------------------------------------------
 
 
 @st.composite
-def words(draw: st.DrawFn, evening: Evening) -> list[Word]:
-    """Statements about some devices: raised, lowered, contradicting each other, cut on a branch or where nothing is."""
-    said: list[Word] = []
+def revocations(draw: st.DrawFn, evening: Evening) -> list[Revocation]:
+    """Generate revocations whose cutoffs rise, fall, conflict, lie on a fork or name no existing entry."""
+    statements: list[Revocation] = []
     for device in draw(st.lists(st.sampled_from(DEVICES), max_size=3)):
         cut: dict[bytes, tuple[int, bytes]] = {}
         for log in [log for log in evening.logs if log.device is device]:
@@ -120,21 +118,25 @@ def words(draw: st.DrawFn, evening: Evening) -> list[Word]:
                     cut[log.log_id] = (draw(st.integers(0, 3)), draw(st.sampled_from((log.head_id, bytes(32)))))
                 case _:
                     pass
-        said.append(word(device, draw(st.integers(1, 3)), cut))
-    return said
+        statements.append(statement(device, draw(st.integers(1, 3)), cut))
+    return statements
 
 
-def word(device: EnrolledDevice, number: int, cut: dict[bytes, tuple[int, bytes]]) -> Word:
+def statement(device: EnrolledDevice, number: int, cut: dict[bytes, tuple[int, bytes]]) -> Revocation:
     positions = {log_id: Position(*place) for log_id, place in cut.items()}
     serial = device.certificate.serial
-    return Word(device, number, cut, sign_revocation(VENUE._key.sign, serial=serial, number=number, cut=positions))
+    return Revocation(
+        device, number, cut, sign_revocation(VENUE._key.sign, serial=serial, number=number, cut=positions)
+    )
 
 
-def arrive(view: WristbandsView, piece: EntryBatch | Contest | Word, genesis_of: dict[bytes, bytes]) -> list[bytes]:
+def arrive(
+    view: WristbandsView, piece: EntryBatch | Distrust | Revocation, genesis_of: dict[bytes, bytes]
+) -> list[bytes]:
     match piece:
-        case Word(body=body):
+        case Revocation(body=body):
             return view.revoke(parse_revocation(body, VENUE.root))
-        case Contest(log_id, seq):
+        case Distrust(log_id, seq):
             view.open_log(log_id, parse_genesis(genesis_of[log_id], VENUE.root))
             return view.contest(log_id, seq)
         case EntryBatch():
@@ -142,12 +144,12 @@ def arrive(view: WristbandsView, piece: EntryBatch | Contest | Word, genesis_of:
             return view.fold(piece)
 
 
-def trimmed(evening: Evening, held: set[bytes]) -> list[LogWriter]:
-    """The evening's logs as far as their entries are held, genesis always in its place."""
+def trimmed(evening: Evening, stored: set[bytes]) -> list[LogWriter]:
+    """Filter the logs to their stored entries, always keeping the genesis."""
     found = []
     for log in evening.logs:
         other = log.fork()
-        other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in held)]
+        other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in stored)]
         found.append(other)
     return found
 
@@ -159,8 +161,8 @@ def trimmed(evening: Evening, held: set[bytes]) -> list[LogWriter]:
 @pytest.mark.full
 def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(data: st.DataObject) -> None:
     evening = data.draw(evenings())
-    said = data.draw(words(evening))
-    arriving: list[EntryBatch | Contest | Word] = [*pieces(evening, data), *said]
+    statements = data.draw(revocations(evening))
+    arriving: list[EntryBatch | Distrust | Revocation] = [*draw_deliveries(evening, data), *statements]
     arriving = data.draw(st.permutations([*arriving, *data.draw(st.lists(st.sampled_from(arriving), max_size=3))]))
     stop = data.draw(st.integers(0, len(arriving)))
     genesis_of = {log.log_id: log.entries[0] for log in evening.logs}
@@ -168,24 +170,24 @@ def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(da
     for part in (arriving[:stop], arriving):
         for piece in part:
             reported += arrive(view, piece, genesis_of)
-        held = {entry for piece in part if isinstance(piece, EntryBatch) for entry in piece.entries}
-        contested = {piece.log_id: piece.seq for piece in part if isinstance(piece, Contest)}
-        trusted = trusted_by([piece for piece in part if isinstance(piece, Word)], held, contested)
-        logs = trimmed(evening, held)
+        stored = {entry for piece in part if isinstance(piece, EntryBatch) for entry in piece.entries}
+        contested = {piece.log_id: piece.seq for piece in part if isinstance(piece, Distrust)}
+        trusted = trusted_by([piece for piece in part if isinstance(piece, Revocation)], stored, contested)
+        logs = trimmed(evening, stored)
         expected = expect(logs, contested, trusted)
         assert_as_expected(view, expected)
-        assert_counts(view, logs, held, trusted)
+        assert_validity(view, logs, stored, trusted)
         assert set(expected.conflicts) <= set(reported)
     for card in set(reported):
-        # Again only for another conflict, no two of whose taps were in one before: each report needs a tap of its own.
+        # A wristband is reported again only for a new double spend, so each report needs at least one new tap.
         account = view.account(card)
         assert reported.count(card) < len(account.counted) + len(account.uncounted)
 
 
-def assert_counts(view: WristbandsView, logs: Sequence[LogWriter], held: set[bytes], trusted: Trusted) -> None:
-    """Entry by entry, whatever its kind."""
+def assert_validity(view: WristbandsView, logs: Sequence[LogWriter], stored: set[bytes], trusted: Trusted) -> None:
+    """Compare the validity of every stored entry, of any kind, with the oracle."""
     for log in logs:
-        for data in set(log.entries) & held:
+        for data in set(log.entries) & stored:
             seq, identifier = cbor2.loads(data[:-64])[2], entry_id(data)
             assert view.trust.counts(log.log_id, seq, identifier) == trusted(data, log)
 
@@ -195,7 +197,7 @@ def assert_counts(view: WristbandsView, logs: Sequence[LogWriter], held: set[byt
 def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_cut_and_nothing_else(
     data: st.DataObject,
 ) -> None:
-    """No money: one log whose key signs everywhere, cut somewhere, while only some of its pieces are held."""
+    """One log without taps has many forks and a random cutoff, and is only partly stored."""
     device = DEVICES[1]
     branches = [LogWriter(device, number=77)]
     for number in range(data.draw(st.integers(2, 10))):
@@ -207,23 +209,23 @@ def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_c
     log_id = branches[0].log_id
     cut_branch = data.draw(st.sampled_from(branches))
     seq = data.draw(st.integers(0, cut_branch.head_seq))
-    said = word(device, 1, {log_id: (seq, cut_branch.ids[seq])})
-    arriving: list[EntryBatch | Word] = [said]
+    statements = statement(device, 1, {log_id: (seq, cut_branch.ids[seq])})
+    arriving: list[EntryBatch | Revocation] = [statements]
     for branch in branches:
         arriving += runs_of(branch, length=data.draw(st.integers(1, 3)))
     arriving = data.draw(st.permutations(arriving))
     trust = TrustView()
     trust.open_log(log_id, device.certificate.serial)
-    held: set[bytes] = set()
+    stored: set[bytes] = set()
     for piece in arriving:
-        if isinstance(piece, Word):
+        if isinstance(piece, Revocation):
             trust.revoke(parse_revocation(piece.body, VENUE.root))
         else:
             trust.fold(piece)
-            held.update(piece.entries)
+            stored.update(piece.entries)
         if device.certificate.serial in trust.revocations:
-            trusted = trusted_by([said], held, {})
-            for entry in held:
+            trusted = trusted_by([statements], stored, {})
+            for entry in stored:
                 place = cbor2.loads(entry[:-64])[2]
                 assert trust.counts(log_id, place, entry_id(entry)) == trusted(entry, branches[0])
 
@@ -253,9 +255,9 @@ def books(batches: Iterable[Sequence[OfferedBatch]]) -> dict[str, object]:
 @pytest.mark.full
 def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_readers(data: st.DataObject) -> None:
     evening = data.draw(evenings())
-    said = data.draw(words(evening))
+    statements = data.draw(revocations(evening))
     office = LogWriter(CONTROL, Lane.CONTROL)
-    for one in said:
+    for one in statements:
         office.append(Kind.REVOCATION, one.body)
     logs = [office, *evening.logs]
     runs = [
@@ -264,8 +266,8 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
     shuffled = data.draw(st.permutations(runs))
     first = books([runs])
     assert books([shuffled[: len(shuffled) // 2], shuffled, runs, shuffled]) == first
-    held = {entry for log in evening.logs for entry in log.entries}
-    expected = expect(evening.logs, evening.contested, trusted_by(said, held, evening.contested))
+    stored = {entry for log in evening.logs for entry in log.entries}
+    expected = expect(evening.logs, evening.contested, trusted_by(statements, stored, evening.contested))
     assert first["balanced"]
     accounts = first["accounts"]
     assert isinstance(accounts, dict)
@@ -291,7 +293,7 @@ def conflicts_of(report: dict[str, object]) -> dict[bytes, int]:
 @given(st.integers(0, 2**32))
 @pytest.mark.full
 def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_result(seed: int) -> None:
-    """The reader sells, forks and is revoked while some have not heard; what it wrote travels on by the others."""
+    """A reader sells, forks and is revoked during a partition. Other nodes keep relaying its entries."""
     venue = Venue("Partition")
     world = World(seed)
     rng = world.random
@@ -310,7 +312,7 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
     for band in bands:
         band.issue(credits_, 5000)
     motes[1].own(credits_, 1)
-    said: list[Word] = []
+    statements: list[Revocation] = []
     for step in range(rng.randint(6, 14)):
         disturb(world, motes, thief)
         band = rng.choice(bands)
@@ -328,9 +330,9 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
                 seq = rng.randint(0, stolen.head_seq)
                 cut = {} if rng.random() < 0.2 else {stolen.log_id: (seq, stolen.ids[seq])}
                 positions = {log_id: Position(*place) for log_id, place in cut.items()}
-                serial, number = gone.certificate.serial, len(said) + 1
+                serial, number = gone.certificate.serial, len(statements) + 1
                 body = sign_revocation(venue._key.sign, serial=serial, number=number, cut=positions)
-                said.append(Word(gone, number, cut, body))
+                statements.append(Revocation(gone, number, cut, body))
                 motes[0].append(control, Kind.REVOCATION, body)
     for one, other in pairwise(motes):
         world.connect(one, other)
@@ -338,7 +340,7 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
     logs = [credits_, *sales, stolen]
     for mote in motes:
         assert mote.store.everything() == motes[0].store.everything()
-        assert_mote(mote, logs, said, gone)
+        assert_mote(mote, logs, statements, gone)
 
 
 def disturb(world: World, motes: list[Mote], thief: Mote) -> None:
@@ -350,17 +352,17 @@ def disturb(world: World, motes: list[Mote], thief: Mote) -> None:
         world.cut(rng.choice(world.ends))
 
 
-def assert_mote(mote: Mote, logs: list[LogWriter], said: list[Word], gone: EnrolledDevice) -> None:
-    held = mote.store.everything()
-    trusted = trusted_by(said, held, {})
+def assert_mote(mote: Mote, logs: list[LogWriter], statements: list[Revocation], gone: EnrolledDevice) -> None:
+    stored = mote.store.everything()
+    trusted = trusted_by(statements, stored, {})
     known = []
     for log in logs:
         other = log.fork()
-        other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in held)]
+        other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in stored)]
         known.append(other)
     expected: Expected = expect(known, {}, trusted)
     assert {card: mote.cards.account(card).balance_minor for card in mote.cards.cards()} == expected.balances
     assert {conflict.card for conflict in mote.cards.all_conflicts()} == set(expected.conflicts)
-    if said:
+    if statements:
         assert gone.certificate.serial not in {peer.serial for peer in mote.node.links.values()}
         assert len(mote.revoked) >= 1

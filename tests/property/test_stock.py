@@ -1,7 +1,6 @@
-"""What is left at each bar, and who was sold what was not there, whatever came first.
+"""Stock levels and oversold orders are independent of arrival order.
 
-The oracle lines up single things: one label for each that somebody took. The last ones behind what was delivered are
-oversold.
+The oracle lists the buyer of every unit in order. Units beyond the delivered quantity are oversold.
 """
 
 from __future__ import annotations
@@ -26,10 +25,10 @@ NAMES: Final = {product.number: product.name for product in PRODUCTS}
 
 
 class Evening:
-    """Two bars, two people in the office, and a shop that asks whenever it likes."""
+    """A random history of two bars, two managers and an online shop."""
 
     def __init__(self, seed: int) -> None:
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
         self.venue = Venue("Stock")
         self.bars = [Register(self.venue, name) for name in ("Bar A", "Bar B")]
         self.offices = [Office(self.venue, name) for name in ("Ann", "Bob")]
@@ -37,33 +36,33 @@ class Evening:
         self.delivered = Counter[tuple[str, int]]()
         self.sales: dict[str, list[SaleBody]] = {"Bar A": [], "Bar B": []}
         self.back = Counter[tuple[bytes, int]]()
-        """By sale and product: what came back."""
+        """Refunded quantities, by sale and product."""
         self.orders: dict[str, ShopOrderRequest] = {}
-        """What the shop was given, in this order."""
-        for again in range(self.chance.randint(1, 3)):
+        """Accepted shop orders, oldest first."""
+        for again in range(self.rng.randint(1, 3)):
             self.deliver(again)
-        for _ in range(self.chance.randint(3, 14)):
-            getattr(self, self.chance.choice(("sell", "sell", "sell", "take_back", "restart", "fork")))(
-                self.chance.choice(self.bars)
+        for _ in range(self.rng.randint(3, 14)):
+            getattr(self, self.rng.choice(("sell", "sell", "sell", "take_back", "restart", "fork")))(
+                self.rng.choice(self.bars)
             )
 
     def deliver(self, again: int) -> None:
-        """The same list each time; now and then both record it."""
+        """Record a fixed delivery, sometimes by both managers."""
         numbers = {("Bar A", 1): 3, ("Bar A", 2): 1, ("Bar B", 1): 2}
-        for office in self.chance.choice((self.offices, self.offices[:1])):
+        for office in self.rng.choice((self.offices, self.offices[:1])):
             office.deliver(numbers, again)
         self.delivered.update(numbers)
 
     def sell(self, bar: Register) -> None:
-        goods = {product: self.chance.randint(1, 3) for product in self.chance.choice(((1,), (2,), (2, 1)))}
+        goods = {product: self.rng.randint(1, 3) for product in self.rng.choice(((1,), (2,), (2, 1)))}
         self.sales[bar.name].append(bar.sell(goods))
 
     def take_back(self, bar: Register) -> None:
-        """A part of an earlier sale, or all of it."""
+        """Refund part or all of an earlier sale."""
         if sales := self.sales[bar.name]:
-            sale = self.chance.choice(sales)
-            line = self.chance.choice(sale.order.lines)
-            if many := self.chance.randint(0, line.quantity - self.back[sale.nonce, line.product]):
+            sale = self.rng.choice(sales)
+            line = self.rng.choice(sale.order.lines)
+            if many := self.rng.randint(0, line.quantity - self.back[sale.nonce, line.product]):
                 bar.sell({line.product: -many}, about=sale.nonce)
                 self.back[sale.nonce, line.product] += many
 
@@ -71,11 +70,11 @@ class Evening:
         bar.restart()
 
     def fork(self, bar: Register) -> None:
-        """Its disk is put back, and it signs a sale that it had signed already in another place."""
+        """Simulate a restored disk: sign an existing sale again on a fork."""
         if sales := self.sales[bar.name]:
             rival = bar.logs[0].fork(1)
             rival.append(999, len(self.rivals).to_bytes(2, "big"))
-            rival.append(23, self.chance.choice(sales).encode())
+            rival.append(23, self.rng.choice(sales).encode())
             self.rivals.append(rival)
 
     @property
@@ -83,7 +82,7 @@ class Evening:
         return [*(log for bar in self.bars for log in bar.logs), *(office.log for office in self.offices), *self.rivals]
 
     def things(self, bar: str, product: int) -> list[int | str]:
-        """Who took each thing, in the order in which they take it."""
+        """Return the buyer of each unit, in allocation order."""
         found: list[int | str] = []
         for sale in sorted(self.sales[bar], key=lambda sale: sale.number):
             sold = sum(line.quantity for line in sale.order.lines if line.product == product)
@@ -94,18 +93,18 @@ class Evening:
 
 
 def ask(evening: Evening, ledger: VenueLedger) -> None:
-    """The shop takes something, or gives something back; then it asks again, as after a lost answer."""
-    chance, number = evening.chance, len(evening.orders)
-    if evening.orders and chance.random() < 0.3:
-        order = chance.choice(list(evening.orders))
+    """Place or cancel a shop order, then retry as if the response was lost."""
+    rng, number = evening.rng, len(evening.orders)
+    if evening.orders and rng.random() < 0.3:
+        order = rng.choice(list(evening.orders))
         del evening.orders[order]
         assert ledger.give_back(order) == ledger.give_back(order)
         return
-    place = chance.choice(("Bar A", "Bar B")), "Beer"
+    place = rng.choice(("Bar A", "Bar B")), "Beer"
     shelf = next((one for one in ledger.stock() if (one.bar, one.product) == place), None)
     if shelf is None:
-        return  # The office has not been heard yet.
-    wanted = ShopOrderRequest(f"order {chance.random()} {number}", *place, chance.randint(1, 2))
+        return  # The delivery has not arrived yet.
+    wanted = ShopOrderRequest(f"order {rng.random()} {number}", *place, rng.randint(1, 2))
     answer = ledger.order(wanted)
     assert (answer.state == ShopOrderState.TAKEN) == (shelf.left >= wanted.quantity)
     assert ledger.order(wanted) == answer
@@ -119,13 +118,13 @@ def test_stock_is_that_of_single_things_taken_one_by_one_in_whatever_order_sales
     evening = Evening(seed)
     ledger = VenueLedger(MemoryRows(), evening.venue.root)
     ledger.book_anew()
-    pieces = offered(evening.logs, entries_max=evening.chance.randint(1, 4))
-    for piece in evening.chance.sample([*pieces, *pieces], 2 * len(pieces)):
+    pieces = offered(evening.logs, entries_max=evening.rng.randint(1, 4))
+    for piece in evening.rng.sample([*pieces, *pieces], 2 * len(pieces)):
         ledger.accept([piece])
-        if evening.chance.random() < 0.2:
+        if evening.rng.random() < 0.2:
             ask(evening, ledger)
         assert all(shelf.left >= 0 for shelf in ledger.stock())
-    logs = evening.chance.sample(evening.logs, len(evening.logs))
+    logs = evening.rng.sample(evening.logs, len(evening.logs))
     ledger.accept(offered(logs))
     assert not ledger.bars_behind()
     found = {(shelf.bar, shelf.product): (shelf.left, Counter(dict(shelf.oversold))) for shelf in ledger.stock()}

@@ -1,6 +1,6 @@
-"""Whoever keeps the highest revision of each tap ends with the ledger's accounts, whoever told it what in which order.
+"""A backend that keeps each tap's highest revision converges on the ledger's accounts, in any delivery order.
 
-Several devices hold different parts of a night and tell what they know; some die for good after telling it.
+Several devices export different parts of a history, and some then fail permanently.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ AT_ONCE = 1000
 
 
 class Receiver:
-    """Keeps the highest revision of each tap, and adds up, as docs/BACKENDS.md says."""
+    """A backend that sums the highest revision of each tap, as docs/BACKENDS.md specifies."""
 
     def __init__(self) -> None:
         self.taps: dict[str, BackendEvent] = {}
 
-    def hears(self, books: LocalLedger, sender: str) -> None:
+    def receive(self, books: LocalLedger, sender: str) -> None:
         page = books.next_page(sender, AT_ONCE)
         for event in page.events:
             if event.tap not in self.taps or self.taps[event.tap].revision < event.revision:
@@ -49,8 +49,8 @@ class Receiver:
         return sums
 
 
-def take(books: LocalLedger, runs: Sequence[EntryBatch]) -> None:
-    """Offer runs, and check the signatures of what was stored."""
+def ingest(books: LocalLedger, runs: Sequence[EntryBatch]) -> None:
+    """Ingest batches and verify their signatures."""
     offered = [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in runs]
     for _ in offered:
         if all(outcome.code is not BatchStatus.NEED for outcome in books.accept(offered)):
@@ -60,10 +60,10 @@ def take(books: LocalLedger, runs: Sequence[EntryBatch]) -> None:
 
 
 def ledger_of(books: LocalLedger) -> Counter[str]:
-    """The ledger's accounts; money of which entries are missing is still on the wristband's."""
+    """Return the ledger's accounts, leaving overdrafts caused by missing entries on the wristband account."""
     accounts = books.totals().accounts
     missing_minor = 0
-    for card in {worth.wristband for worth in told_of(books)}:
+    for card in {posted.wristband for posted in posted_amounts(books)}:
         known = books.card(card)
         if known.books.has_holes:
             missing_minor += max(0, -known.books.account.balance_minor)
@@ -78,13 +78,13 @@ def ledger_of(books: LocalLedger) -> Counter[str]:
     )
 
 
-def told_of(books: LocalLedger) -> list[PostedAmount]:
+def posted_amounts(books: LocalLedger) -> list[PostedAmount]:
     return [change.posted for change in books.outbox.queued("somebody who was never told anything", 100 * AT_ONCE)]
 
 
-def worths_of(books: LocalLedger) -> set[tuple[object, ...]]:
-    """Without logs' numbers, which are each device's own, and without losses that are none."""
-    return {worth[:8] for worth in told_of(books) if worth.operation != LOSS or worth.debit_minor}
+def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
+    """Return the posted amounts, without device-local log numbers and zero losses."""
+    return {posted[:8] for posted in posted_amounts(books) if posted.operation != LOSS or posted.debit_minor}
 
 
 @settings(max_examples=settings().max_examples // 2)
@@ -92,29 +92,29 @@ def worths_of(books: LocalLedger) -> set[tuple[object, ...]]:
 def test_the_highest_revision_of_each_tap_is_the_ledgers_whoever_died_after_telling_less(
     night: Night, seed: int
 ) -> None:
-    chance = random.Random(seed)
-    runs = cut(night.logs, chance)
+    rng = random.Random(seed)
+    runs = cut(night.logs, rng)
     receiver = Receiver()
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         devices = [
             stack.enter_context(closing(open_local_ledger(Path(directory) / f"{number}.db", night.root)))
-            for number in range(chance.randint(2, 3))
+            for number in range(rng.randint(2, 3))
         ]
         for books in devices:
-            known = chance.sample(runs, chance.randint(0, len(runs)))
+            known = rng.sample(runs, rng.randint(0, len(runs)))
             while known:
-                count = chance.randint(1, len(known))
-                take(books, sorted(known[:count], key=lambda run: run.first_seq))
+                count = rng.randint(1, len(known))
+                ingest(books, sorted(known[:count], key=lambda run: run.first_seq))
                 del known[:count]
-                if chance.random() < 0.7:
-                    receiver.hears(books, "shop")
-        # All but the last two, or one, are dead now: nobody tells what they knew and did not say.
+                if rng.random() < 0.7:
+                    receiver.receive(books, "shop")
+        # Only the last one or two devices survive. Pending exports of the others are lost.
         *_, other, last = devices
         for books in (last, other):
-            take(books, sorted(runs, key=lambda run: run.first_seq))
-        for books in chance.sample([last, other], chance.randint(1, 2)):
-            receiver.hears(books, "shop")
+            ingest(books, sorted(runs, key=lambda run: run.first_seq))
+        for books in rng.sample([last, other], rng.randint(1, 2)):
+            receiver.receive(books, "shop")
         if last.document() is None:
-            return  # nobody says which currency that is, and nothing is told
+            return  # Nothing is exported until the currency is known.
         assert receiver.sums() == ledger_of(last)
-        assert worths_of(last) == worths_of(other)
+        assert comparable_amounts(last) == comparable_amounts(other)

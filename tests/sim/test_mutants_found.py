@@ -14,7 +14,7 @@ from mesh.testing.command.packaged import list_packaged
 from mesh.testing.scenario import Adversary, Fault
 from mesh.testing.shell.run import run_shell
 from tools.mutants import MUTANTS, read_mutant
-from tools.simulated_mutants import NOT_CONCERNED, find
+from tools.simulated_mutants import OUT_OF_SCOPE, detect
 
 PATHS: Final = sorted(MUTANTS.glob("*.patch"))
 NAMES: Final = {fault.value for fault in Fault} | {adversary.value for adversary in Adversary}
@@ -32,8 +32,8 @@ SEEDS_MAX: Final = 3
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
 def test_mutant_names_an_existing_scenario_or_explains_why_not(path: Path) -> None:
     where = read_mutant(path).simulator
-    if where.startswith(NOT_CONCERNED):
-        assert len(where.removeprefix(NOT_CONCERNED).split()) > 4
+    if where.startswith(OUT_OF_SCOPE):
+        assert len(where.removeprefix(OUT_OF_SCOPE).split()) > 4
         return
     scenario, *besides = where.split(", ")
     assert scenario == "shell" or scenario in list_packaged()
@@ -43,7 +43,7 @@ def test_mutant_names_an_existing_scenario_or_explains_why_not(path: Path) -> No
 @pytest.mark.parametrize("name", FOUND_SOON)
 @pytest.mark.full
 def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(name: str) -> None:
-    finding = find(read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)
+    finding = detect(read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)
     assert finding.seed is not None
     assert finding.check == FOUND_SOON[name]
 

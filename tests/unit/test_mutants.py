@@ -1,4 +1,4 @@
-"""The committed mutants fit this tree. `make mutants` runs them; a patch that the code left behind shows here."""
+"""The committed mutants apply to this tree and name existing tests. `make mutants` runs them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_mutant_applies_to_this_tree_and_names_tests_that_there_are(path: Path, 
 def test_patch_that_no_longer_applies_is_refused(tmp_path: Path) -> None:
     (tmp_path / "one.py").write_text("once\nonce\n", encoding="utf-8")
     for before in ("gone\n", "once\n"):
-        with pytest.raises(BadMutant, match=r"the code moved on"):
+        with pytest.raises(BadMutant, match=r"refresh the patch"):
             apply(Mutant("x", "y", ("z",), (Hunk("one.py", before, "other\n"),), "shell"), tmp_path)
 
 

@@ -1,4 +1,4 @@
-"""The list of requirements cannot claim what nothing proves."""
+"""Tracing requirements to their tests and measurements."""
 
 from __future__ import annotations
 
@@ -6,7 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from tools.requirements import DOCUMENT, TREE, Line, Status, Unclear, collect, faults, parse, report
+from tools.requirements import (
+    DOCUMENT,
+    TREE,
+    Requirement,
+    RequirementStatus,
+    TraceabilityError,
+    collect,
+    find_problems,
+    format_report,
+    parse,
+)
 
 DOCUMENT_OF_TWO = """
 # Requirements
@@ -17,14 +27,14 @@ DOCUMENT_OF_TWO = """
 | S1.2 | not yet | Local authorisation takes well under 100 ms. | experiments/002/result.json |
 """
 
-IMPLEMENTED = Line("S1.1", Status.IMPLEMENTED, "A tap clears with no network.")
-NOT_YET = Line("S1.2", Status.NOT_YET, "Local authorisation takes well under 100 ms.")
+IMPLEMENTED = Requirement("S1.1", RequirementStatus.IMPLEMENTED, "A tap clears with no network.")
+NOT_YET = Requirement("S1.2", RequirementStatus.NOT_YET, "Local authorisation takes well under 100 ms.")
 
 
 def test_document_is_read_as_lines_with_status_and_measurements() -> None:
     first, second = parse(DOCUMENT_OF_TWO)
     assert first == IMPLEMENTED
-    assert second == Line("S1.2", Status.NOT_YET, NOT_YET.statement, ("experiments/002/result.json",))
+    assert second == Requirement("S1.2", RequirementStatus.NOT_YET, NOT_YET.statement, ("experiments/002/result.json",))
 
 
 @pytest.mark.parametrize(
@@ -37,36 +47,36 @@ def test_document_is_read_as_lines_with_status_and_measurements() -> None:
     ],
 )
 def test_row_that_is_not_as_it_should_be_is_refused(row: str, complaint: str) -> None:
-    with pytest.raises(Unclear, match=complaint):
+    with pytest.raises(TraceabilityError, match=complaint):
         parse(row)
 
 
 def test_implemented_line_without_proof_is_a_fault(tmp_path: Path) -> None:
-    assert [fault.split()[0] for fault in faults([IMPLEMENTED], {}, tmp_path)] == ["S1.1"]
+    assert [fault.split()[0] for fault in find_problems([IMPLEMENTED], {}, tmp_path)] == ["S1.1"]
 
 
 def test_implemented_line_with_a_test_is_no_fault(tmp_path: Path) -> None:
-    assert faults([IMPLEMENTED], {"S1.1": ["tests/test_tap.py::test_clears"]}, tmp_path) == []
+    assert find_problems([IMPLEMENTED], {"S1.1": ["tests/test_tap.py::test_clears"]}, tmp_path) == []
 
 
 def test_line_that_is_not_yet_implemented_needs_no_proof(tmp_path: Path) -> None:
-    assert faults([NOT_YET], {}, tmp_path) == []
+    assert find_problems([NOT_YET], {}, tmp_path) == []
 
 
 def test_marker_that_names_no_line_is_a_fault(tmp_path: Path) -> None:
-    found = faults([IMPLEMENTED], {"S1.1": ["one"], "S9.9": ["tests/test_tap.py::test_clears"]}, tmp_path)
-    assert found == [f"tests/test_tap.py::test_clears claims to prove S9.9, which is no line of {DOCUMENT}"]
+    found = find_problems([IMPLEMENTED], {"S1.1": ["one"], "S9.9": ["tests/test_tap.py::test_clears"]}, tmp_path)
+    assert found == [f"tests/test_tap.py::test_clears claims to prove S9.9, which is not listed in {DOCUMENT}"]
 
 
 def test_committed_measurement_is_a_proof_and_a_missing_one_is_a_fault(tmp_path: Path) -> None:
-    measured = Line("S1.1", Status.IMPLEMENTED, "A tap clears.", ("result.json",))
-    assert faults([measured], {}, tmp_path) == ["S1.1 is measured by result.json, which is not in the tree"]
+    measured = Requirement("S1.1", RequirementStatus.IMPLEMENTED, "A tap clears.", ("result.json",))
+    assert find_problems([measured], {}, tmp_path) == ["S1.1 is measured by result.json, which is not in the tree"]
     (tmp_path / "result.json").write_text("{}", encoding="utf-8")
-    assert faults([measured], {}, tmp_path) == []
+    assert find_problems([measured], {}, tmp_path) == []
 
 
 def test_report_shows_below_each_line_what_proves_it() -> None:
-    shown = report([IMPLEMENTED, NOT_YET], {"S1.1": ["test_clears", "test_clears"], "S1.2": ["test_fast"]})
+    shown = format_report([IMPLEMENTED, NOT_YET], {"S1.1": ["test_clears", "test_clears"], "S1.2": ["test_fast"]})
     assert "test_clears (2 cases)" in shown
     assert shown.endswith("1 of 2 lines are implemented; of the rest, 1 have a test already.")
 
@@ -90,7 +100,7 @@ def test_tests_that_cannot_be_collected_are_an_error_and_not_an_empty_list(tmp_p
     (tmp_path / "tests" / "test_broken_for_requirements.py").write_text(
         "import there_is_no_such_module", encoding="utf-8"
     )
-    with pytest.raises(Unclear, match="there_is_no_such_module"):
+    with pytest.raises(TraceabilityError, match="there_is_no_such_module"):
         collect(tmp_path)
 
 

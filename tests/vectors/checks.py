@@ -1,4 +1,4 @@
-"""The vectors of check.json: questions of readers and answers of the settlement service."""
+"""Test vectors for online check requests and responses (check.json)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RECORD: Final = bytes(range(32))
 
 
 def check_vectors(settlement: EnrolledDevice, reader: EnrolledDevice) -> dict[str, object]:
-    """Good ones, and what is no question or no answer although the right key signed it."""
+    """Build valid messages, and malformed ones with a correct signature."""
     der = settlement.certificate.der
     answer = CheckResponse(CARD, RECORD, CheckVerdict.ALLOWED, 4150, 812, der)
     valid = {

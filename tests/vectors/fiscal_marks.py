@@ -1,4 +1,4 @@
-"""The vectors of fiscal_mark.json: what the settlement service says of sales that the fiscal API has."""
+"""Test vectors for fiscal acknowledgements (fiscal_mark.json)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OUTAGE: Final = OutageUnderWay(RECORD, SIGNATURE, "c2VlZA==", 7, 1_783_191_000_0
 
 
 def mark_about(register: EnrolledDevice) -> FiscalMark:
-    """412 sales of this register are with the API."""
+    """Return an acknowledgement of the register's first 412 sales."""
     return FiscalMark(
         register.certificate.serial,
         412,
@@ -35,7 +35,7 @@ def mark_about(register: EnrolledDevice) -> FiscalMark:
 
 
 def fiscal_mark_vectors(settlement: EnrolledDevice, register: EnrolledDevice) -> dict[str, object]:
-    """Good ones, and what is no mark although the right key signed it."""
+    """Build valid acknowledgements, and malformed ones with a correct signature."""
     der, mark = settlement.certificate.der, mark_about(register)
     valid = {
         "live": mark,

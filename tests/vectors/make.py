@@ -1,8 +1,7 @@
-"""Make the golden vectors again: `python -m tests.vectors.make` writes the files beside this one.
+"""Regenerate the golden vectors in this directory: `python -m tests.vectors.make`.
 
-They are for whoever implements the protocol a second time, and for ourselves: a change of bytes shows as a change of
-files. Everything comes from fixed seeds, so the files are the same wherever they are made. Bytes are hexadecimal. What
-must be rejected carries the name of the error; other implementations may name it as they like, but must refuse it.
+The vectors serve independent implementations and expose accidental format changes. Fixed seeds make them reproducible.
+Bytes are hexadecimal. Each invalid vector names tapmesh's error; other implementations must reject it with any error.
 """
 
 from __future__ import annotations
@@ -83,7 +82,7 @@ def payload_of(entry: bytes) -> bytes:
 
 
 def resigned(device: EnrolledDevice, payload: bytes) -> bytes:
-    """Any payload with a good signature: what an enrolled attacker can do."""
+    """Sign an arbitrary payload, as an enrolled attacker could."""
     return payload + device.sign_raw(SIGNATURE_DOMAIN + payload)
 
 
@@ -134,7 +133,7 @@ def _entry_vector(entry: bytes) -> Vector:
 
 
 def entry_attacks(log: LogWriter) -> list[tuple[str, bytes, str]]:
-    """Each is signed well, where it can be: only its form is wrong."""
+    """Build malformed entries, correctly signed where possible."""
     genesis, entry = log.entries[0], log.entries[1]
     payload = payload_of(entry)
     fields = fields_of(entry)
@@ -220,7 +219,7 @@ def run_vectors(world: World) -> Vector:
 
 
 def _vouched(log: LogWriter) -> list[bytes]:
-    """The author signs after an entry of his that is not signed well: the links hold, the background check finds it."""
+    """Build a valid hash chain with a bad inner signature, which only background verification detects."""
     copy = log.fork(1)
     copy.append_forged(7, b"forged")
     copy.append(7, b"vouches for it")
@@ -289,7 +288,7 @@ def run_attacks(world: World) -> list[tuple[str, int, bytes, str]]:
 
 
 def moved_boundary(one: bytes, other: bytes) -> list[bytes]:
-    """Both payloads together stay the same bytes; what divides them does not."""
+    """Move one byte from the first payload to the second, keeping their concatenation unchanged."""
     first, second = payload_of(one), payload_of(other)
     return [first[:-1] + one[-SIGNATURE_BYTES:], first[-1:] + second + other[-SIGNATURE_BYTES:]]
 

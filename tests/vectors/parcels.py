@@ -1,4 +1,4 @@
-"""The vectors of parcel.json: pieces of logs as phones carry them. Made by `python -m tests.vectors.make`."""
+"""Test vectors for the encrypted chunks that phones carry (parcel.json)."""
 
 from __future__ import annotations
 
@@ -20,12 +20,11 @@ NONCE: Final = hashlib.sha256(b"nonce").digest()[:NONCE_BYTES]
 
 
 def name_of(log: LogWriter, first_seq: int, last_seq: int) -> ChunkName:
-    """Of a piece of a log."""
     return ChunkName(log.log_id, first_seq, last_seq, log.ids[last_seq][:TIP_BYTES])
 
 
 def parcel_of(venue: Venue, log: LogWriter, first_seq: int, last_seq: int, key: bytes = KEY) -> tuple[ChunkName, bytes]:
-    """A piece of a log, sealed."""
+    """Encrypt a range of a log."""
     name, entries = name_of(log, first_seq, last_seq), log.entries[first_seq : last_seq + 1]
     sealed = encrypt_chunk(
         name, log.entries[0], len(entries), encode_batch(entries), key=key, nonce=NONCE, venue_id=venue.root.venue_id
@@ -34,7 +33,7 @@ def parcel_of(venue: Venue, log: LogWriter, first_seq: int, last_seq: int, key: 
 
 
 def parcel_vectors(venue: Venue, strangers: Venue, log: LogWriter, other: LogWriter) -> dict[str, object]:
-    """The same piece whole, from its middle on, and in every way in which it is none."""
+    """Build chunks that start at the genesis and mid-log, and each kind of invalid chunk."""
     name, good = parcel_of(venue, log, 1, 2)
     beginning, parcel = parcel_of(venue, log, 0, 2)
 

@@ -1,4 +1,4 @@
-"""The vectors of revocation.json: statements of the authority. Made by `python -m tests.vectors.make`."""
+"""Test vectors for revocation statements (revocation.json)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LATER_PLACE: Final[list[Value]] = [b"\x01" * 16, 1, bytes(32)]
 
 
 def revocation_vectors(venue: Venue, strangers: Venue, device: EnrolledDevice) -> dict[str, object]:
-    """Statements about one device, and what no statement is though the authority signed it."""
+    """Build valid statements about one device, and malformed ones with a correct signature."""
     logs = [LogWriter(device, number=number) for number in range(2)]
     serial = encode_serial(device.certificate.serial)
     valid = {

@@ -1,4 +1,4 @@
-"""tap.json: the life of a wristband, one body for each operation, and what counts for nothing."""
+"""Test vectors for tap bodies (tap.json): each operation, and invalid taps."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ Vector = dict[str, object]
 
 
 def tap_vectors(venue: Venue, till: EnrolledDevice, bar: EnrolledDevice) -> Vector:
-    """Every operation, from the issue of one wristband to the reissue of the next."""
     logs = {till: LogWriter(till), bar: LogWriter(bar)}
     first, second = Wristband(venue, 1), Wristband(venue, 2)
     said = [(till, first.issue(logs[till], 2000)), (till, first.top_up(logs[till], 1000))]

@@ -1,4 +1,4 @@
-"""The golden vectors: the committed files are what the script makes, and the code does with each what they say."""
+"""The committed vectors match their generator, and the code accepts or rejects each as specified."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_entry_is_refused(vector: dict[str, str]) -> None:
 
 
 def take_in(file: dict[str, Any], count: int, blob: bytes) -> mesh.core.chain.EntryBatch:
-    """What a node does with a run, for the log of the vectors or, from a genesis on, for the log it names."""
+    """Validate a batch as a node does. A batch that starts with a genesis defines its own log and key."""
     entries = split_batch(count, blob)
     log_id, key = bytes.fromhex(file["log_id"]), bytes.fromhex(file["log_key"])
     if decode_entry(entries[0]).seq == 0:
@@ -209,7 +209,7 @@ def test_a_checker_without_our_code_refuses_a_tap_in_a_log_that_is_not_for_money
         command = [sys.executable, str(CHECKER), str(tmp_path / "case.cbor"), str(tmp_path / "venue.pem")]
         said.append(subprocess.run(command, capture_output=True, text=True, check=False).stdout)
     assert said[0].startswith("HOLDS: ")
-    assert said[1] == "REFUSED: a tap counts in a log for money only\n"
+    assert said[1] == "REFUSED: a tap is valid only in a money log\n"
 
 
 TAPS: Final = VECTORS["tap.json"]
