@@ -1,4 +1,4 @@
-"""Every released Python name that has since moved or been renamed. :mod:`mesh._aliases` keeps them working."""
+"""Old names of the released API, and of the types that it takes or returns. :mod:`mesh._aliases` resolves them."""
 
 from typing import Final
 
@@ -17,8 +17,12 @@ MOVED_MODULES: Final[dict[str, str]] = {
     "mesh.core.staff_rows": "mesh.spreadsheets.staff",
     "mesh.core.stock_rows": "mesh.spreadsheets.stock",
     "mesh.core.text_file": "mesh.core.text",
+    "mesh.shell.authority": "mesh.shell.office.authority",
     "mesh.shell.device": "mesh.shell.devices.device",
+    "mesh.shell.enrolment": "mesh.shell.identity.enrolment",
     "mesh.shell.keys": "mesh.shell.identity.keys",
+    "mesh.shell.signers": "mesh.shell.identity.signers",
+    "mesh.shell.store": "mesh.shell.storage.store",
     "mesh.shell.venue": "mesh.shell.office.venue",
     "mesh.views.alone": "mesh.views.monitoring.money_at_risk",
     "mesh.views.automerge_change": "mesh.entries.automerge_change",
@@ -175,6 +179,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "card_password": "derive_chip_password",
         "is_vouched_for": "has_valid_mac",
     },
+    "mesh.entries.sale": {
+        "Reason": "DiscountReason",
+        "HERE": "ON_SITE",
+        "AWAY": "TAKEAWAY",
+        "TenderKind": "PaymentMethod",
+        "Line": "OrderLine",
+        "open_line": "open_amount_line",
+        "tap_id_of": "derive_tap_id",
+        "read_order": "parse_order",
+    },
     "mesh.entries.tap_body": {"about_of": "about_field"},
     "mesh.entries.tap_validation": {
         "AboutAnother": "VoidOrReissue",
@@ -187,6 +201,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "judge_taps": "validate_taps",
         "undoes": "abort_applies",
     },
+    "mesh.entries.till": {"What": "TillAction", "Closing": "ClosingTotals"},
     "mesh.entries.wristband_record": {
         "BadCardRecord": "BadWristbandRecord",
         "CARD_BYTES": "WRISTBAND_ID_BYTES",
@@ -244,12 +259,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Planned": "mesh.shell.devices.notices:DownloadPlanned",
         "RevocationHeard": "mesh.shell.devices.notices:RevocationReceived",
     },
+    "mesh.shell.identity.enrolment": {"OtherVenue": "VenueMismatch", "check_answer": "validate_response"},
+    "mesh.shell.identity.signers": {"Key": "RawKey", "OtherProcess": "SignerUsedAfterFork"},
+    "mesh.shell.office.authority": {"PutBack": "AuthorityRestored"},
     "mesh.shell.office.venue": {
         "accept_answer": "accept_response",
         "answer_again": "repeat_response",
         "starter": "build_bootstrap",
         "take_newest_rules": "upgrade_rules",
     },
+    "mesh.shell.storage.store": {"StoredRun": "StoredBatch", "RunStore": "BatchStore"},
     "mesh.spreadsheets.devices": {"BadRows": "BadDeviceList", "read_rows": "read_device_list"},
     "mesh.spreadsheets.prices": {"Priced": "PriceRow", "Rules": "TaxRules"},
     "mesh.spreadsheets.sheet": {"cell": "mesh.core.text:escape_formula", "listed": "format_problems"},

@@ -12,14 +12,17 @@ from typing import Final
 
 import pytest
 
+from tests.released import unpack
 from tests.system.test_stock import Event
 
 PAGE: Final = Path(__file__).resolve().parents[2] / "docs" / "API.md"
 
 
 @pytest.mark.full
-def test_examples_of_the_page_run_as_printed(tmp_path: Path) -> None:
-    text = PAGE.read_text(encoding="utf-8")
+@pytest.mark.parametrize("release", [None, "68aeeda"])
+def test_current_and_released_examples_run_as_printed(tmp_path, release):
+    page = unpack(release, tmp_path / release) / "docs" / "API.md" if release else PAGE
+    text = page.read_text(encoding="utf-8")
     blocks: list[tuple[str, str]] = re.findall(r"^```(sh|python)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     assert {language for language, _ in blocks} == {"sh", "python"}
     commands = "".join(code for language, code in blocks if language == "sh")

@@ -54,3 +54,14 @@ def test_paths_in_pages_and_source_exist():
     named = {(file.name, path) for file in PAGES + sources for path in pattern.findall(file.read_text("utf-8"))}
     assert named
     assert sorted(pair for pair in named if not (TREE / pair[1]).exists()) == []
+
+
+def test_every_public_module_exists():
+    rows = re.findall(
+        r"^\| `((?:mesh|reader|gateway)[\w.]*)` \|(.+)", (TREE / "docs/API.md").read_text("utf-8"), re.MULTILINE
+    )
+    modules = [
+        f"{package.replace('.', '/')}/{name}.py" for package, names in rows for name in re.findall(r"\w+", names)
+    ]
+    assert modules
+    assert [module for module in modules if not (TREE / module).exists()] == []
