@@ -1,11 +1,12 @@
-"""Starts our commands in processes that have everything imported already. Linux only.
+"""A fork server that starts commands with their modules already imported. Linux only.
 
-The tests start hundreds of programs, and importing takes each of them half a second of computing. So every worker of
-pytest has one process that imports what it is asked to run, and forks: what comes of that has its own arguments,
-environment, directory and standard streams, and ends as any program does. :mod:`tests.programs` is the other end::
+The tests start hundreds of programs, and imports cost each half a second of CPU time. Every pytest worker therefore has
+one server, which forks children with their own arguments, environment, directory and standard streams.
+:mod:`tests.programs` is the client::
 
-    request = JSON [module, name, arguments, environment, directory], and descriptors: input, output, errors, word
-    word    = process id, and once it has ended its exit code, a line each
+    request     = JSON [module, name, arguments, environment, directory]
+    descriptors = stdin, stdout, stderr, status pipe
+    status pipe = one line with the process id, then one with the exit code
 """
 
 from __future__ import annotations
@@ -33,22 +34,22 @@ def _import_subcommand(name: str) -> None:
 
 
 def serve(requests: socket.socket) -> Callable[[], object]:
-    """Fork for each request until nobody can ask any more. Returns in the children, with what they are to do."""
-    words: dict[int, int] = {}
+    """Fork for each request until the socket closes. Only the children return, with the command to run."""
+    status_pipes: dict[int, int] = {}
 
-    def tell_ends(*_: object) -> None:
-        while words:
+    def report_exits(*_: object) -> None:
+        while status_pipes:
             pid, status = os.waitpid(-1, os.WNOHANG)
             if not pid:
                 return
-            word = words.pop(pid, None)
-            if word is None:
-                continue  # A library that is being imported asked a program of its own.
-            with suppress(BrokenPipeError):  # Whoever started it does not want to know.
-                os.write(word, b"%d\n" % os.waitstatus_to_exitcode(status))
-            os.close(word)
+            status_pipe = status_pipes.pop(pid, None)
+            if status_pipe is None:
+                continue  # A subprocess that a library started on import.
+            with suppress(BrokenPipeError):  # The client has closed the pipe.
+                os.write(status_pipe, b"%d\n" % os.waitstatus_to_exitcode(status))
+            os.close(status_pipe)
 
-    signal.signal(signal.SIGCHLD, tell_ends)
+    signal.signal(signal.SIGCHLD, report_exits)
     while True:
         request, descriptors, *_ = socket.recv_fds(requests, _REQUEST_BYTES_MAX, 4)
         if not request:
@@ -58,17 +59,17 @@ def serve(requests: socket.socket) -> Callable[[], object]:
         if module == "mesh.cli" and arguments:
             _import_subcommand(arguments[0])
         gc.freeze()  # Otherwise each child copies these objects' pages when it collects garbage.
-        *streams, word = descriptors
-        # An end must not be told before it is known whose it is.
+        *streams, status_pipe = descriptors
+        # Defer SIGCHLD until the child's status pipe is registered.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD})
         pid = os.fork()
         if not pid:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})
             requests.close()
-            for place, stream in enumerate(streams):
-                os.dup2(stream, place)
-            for descriptor in (*descriptors, *words.values()):
+            for target, stream in enumerate(streams):
+                os.dup2(stream, target)
+            for descriptor in (*descriptors, *status_pipes.values()):
                 os.close(descriptor)
             os.chdir(directory)
             os.environ.clear()
@@ -76,8 +77,8 @@ def serve(requests: socket.socket) -> Callable[[], object]:
             time.tzset()
             sys.argv = ["-c", *arguments]
             return command
-        os.write(word, b"%d\n" % pid)
-        words[pid] = word
+        os.write(status_pipe, b"%d\n" % pid)
+        status_pipes[pid] = status_pipe
         for stream in streams:
             os.close(stream)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})
@@ -85,7 +86,7 @@ def serve(requests: socket.socket) -> Callable[[], object]:
 
 if __name__ == "__main__":
     _run = serve(socket.socket(fileno=int(sys.argv[1])))
-    # What a shell runs in the background, and all that it starts, would ignore an interrupt.
+    # A shell's background jobs inherit an ignored SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.modules["__main__"].__package__ = None  # As for `python -c`: usage texts name the program by it.
     _run()

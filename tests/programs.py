@@ -1,4 +1,4 @@
-"""Our commands as real processes that speak JSON lines; tests wait for what they say, never for time to pass."""
+"""Run commands as real processes that print JSON lines. Tests wait for events, never for time to pass."""
 
 from __future__ import annotations
 
@@ -23,34 +23,34 @@ from typing import Any, Final, Self, TypeAlias
 
 TREE: Final = Path(__file__).resolve().parents[1]
 PATIENCE_S: Final = 60
-"""Only a program that hangs is stopped by this; nothing is concluded from how long anything takes."""
+"""Timeout for hung programs. No test draws conclusions from durations."""
 PORTS: Final = range(20_000, 32_000)
-"""Below what Linux hands out by itself."""
+"""Below Linux's ephemeral port range."""
 PORT_SHARES: Final = 16
 WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 Line: TypeAlias = dict[str, Any]
 
 
 class Forked:
-    """What tests need of `subprocess.Popen`, for a command that :mod:`tests.prepared` started."""
+    """A subset of `subprocess.Popen` for a child of the fork server, :mod:`tests.prepared`."""
 
     def __init__(self, command: str, arguments: Sequence[str], streams: Sequence[int]) -> None:
         module, name = command.split(":")
         request = json.dumps([module, name, arguments, dict(os.environ), str(Path.cwd())]).encode()
-        told, word = os.pipe()
-        requests, _ = _prepared()
-        socket.send_fds(requests, [request], [*streams, word])
-        os.close(word)
-        self._word = os.fdopen(told, encoding="ascii")
-        self.pid = int(self._word.readline())
+        status_read, status_write = os.pipe()
+        requests, _ = _fork_server()
+        socket.send_fds(requests, [request], [*streams, status_write])
+        os.close(status_write)
+        self._status = os.fdopen(status_read, encoding="ascii")
+        self.pid = int(self._status.readline())
         self.returncode: int | None = None
 
     def wait(self, timeout: float | None = None) -> int:
         if self.returncode is None:
-            if not select.select([self._word], [], [], timeout)[0]:
+            if not select.select([self._status], [], [], timeout)[0]:
                 raise subprocess.TimeoutExpired(f"process {self.pid}", timeout or 0)
-            self.returncode = int(self._word.readline())
-            self._word.close()
+            self.returncode = int(self._status.readline())
+            self._status.close()
         return self.returncode
 
     def poll(self) -> int | None:
@@ -70,8 +70,8 @@ class Forked:
 
 
 @cache
-def _prepared() -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """This worker's process that starts others, and the way to it. It ends when that is closed."""
+def _fork_server() -> tuple[socket.socket, subprocess.Popen[bytes]]:
+    """Start this worker's fork server. It exits when the returned socket is closed."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         command = [sys.executable, "-m", "tests.prepared", str(theirs.fileno())]
@@ -88,9 +88,9 @@ def _start(
     if platform.system() == "Linux" and tree == TREE:
         return Forked(command, arguments, streams)
     module, name = command.split(":")
-    # What a shell runs in the background, and all that it starts, would ignore an interrupt.
-    heed = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
-    code = f"{heed}; from {module} import {name}; {name}()"
+    # A shell's background jobs inherit an ignored SIGINT.
+    restore_sigint = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
+    code = f"{restore_sigint}; from {module} import {name}; {name}()"
     environment = {**os.environ, "PYTHONPATH": str(tree)}
     stdin, stdout, stderr = streams
     return subprocess.Popen(
@@ -99,7 +99,7 @@ def _start(
 
 
 class Program:
-    """One command (``"reader.cli:reader"`` and its arguments), from start to the end of the `with` block."""
+    """A running command, such as ``"reader.cli:reader"``. Leaving the `with` block kills it."""
 
     def __init__(self, command: str, *arguments: str | Path, tree: Path = TREE) -> None:
         theirs_in, ours_in = os.pipe()
@@ -126,11 +126,11 @@ class Program:
         self.kill()
 
     def until(self, *events: str) -> Line:
-        """The next line whose `event` is one of these; fails with all that was said if the program ends first."""
+        """Return the next of these events. Fail with the program's output if it exits first."""
         return self.until_within(PATIENCE_S, *events)
 
     def until_within(self, seconds: float, *events: str) -> Line:
-        """The same for what is promised to come soon: fails with `queue.Empty` once nothing was said for that long."""
+        """Like `until`, but raise `queue.Empty` after `seconds` without output."""
         while True:
             try:
                 text = self._lines.get(timeout=seconds)
@@ -145,15 +145,29 @@ class Program:
                 return line
 
     def type(self, text: str) -> None:
-        """One line on its standard input."""
+        """Write a line to standard input."""
         self.stdin.write(f"{text}\n")
 
+    def request(self, text: str, *events: str) -> Line:
+        """Type a line, and return the next of these events."""
+        self.type(text)
+        return self.until(*events)
+
+    def first(self, event: str) -> Line:
+        """Return the first event of this kind, waiting for it unless it has been read already."""
+        return next((line for line in self.seen if line["event"] == event), None) or self.until(event)
+
+    def quit(self) -> None:
+        """Type `quit`, and assert a clean exit."""
+        self.type("quit")
+        assert self.wait() == 0, self.stderr.read()
+
     def wait(self) -> int:
-        """Its exit code, once it has ended by itself."""
+        """Wait for the program to exit, and return its exit code."""
         return self.process.wait(timeout=PATIENCE_S)
 
     def kill(self) -> None:
-        """``kill -9``, and everything of it cleared away."""
+        """Send SIGKILL and close the pipes."""
         self.process.kill()
         self.process.wait(timeout=PATIENCE_S)
         self._reading.join()
@@ -167,27 +181,39 @@ class Program:
 
 
 def run(command: str, *arguments: str | Path, tree: Path = TREE) -> subprocess.CompletedProcess[str]:
-    """One command to its end."""
+    """Run a command to completion."""
     words = [str(argument) for argument in arguments]
     with (
-        Path(os.devnull).open(encoding="utf-8") as nothing,
-        TemporaryFile("w+", encoding="utf-8") as said,
-        TemporaryFile("w+", encoding="utf-8") as complained,
+        Path(os.devnull).open(encoding="utf-8") as stdin,
+        TemporaryFile("w+", encoding="utf-8") as stdout,
+        TemporaryFile("w+", encoding="utf-8") as stderr,
     ):
-        process = _start(command, words, [file.fileno() for file in (nothing, said, complained)], tree)
+        process = _start(command, words, [file.fileno() for file in (stdin, stdout, stderr)], tree)
         try:
             code = process.wait(PATIENCE_S)
         finally:
             process.kill()
-        said.seek(0)
-        complained.seek(0)
-        return subprocess.CompletedProcess(words, code, said.read(), complained.read())
+        stdout.seek(0)
+        stderr.seek(0)
+        return subprocess.CompletedProcess(words, code, stdout.read(), stderr.read())
+
+
+def run_ok(command: str, *arguments: str | Path, tree: Path = TREE) -> str:
+    """Run a command, assert that it succeeds, and return its standard output."""
+    result = run(command, *arguments, tree=tree)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def unwrap(text: str) -> str:
+    """Undo line wrapping, so that a message can be searched for a phrase."""
+    return " ".join(text.split())
 
 
 def free_udp_port() -> int:
-    """A port of 127.0.0.1 that nobody has, and that nobody gets between this look and the program that will bind it.
+    """Return an unused loopback port.
 
-    The kernel gives none of these to whoever asks for any port, and each of pytest's workers draws from its own share.
+    The port stays free until it is bound: it is not ephemeral, and each pytest worker draws from its own share.
     """
     while True:
         port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])

@@ -4,12 +4,10 @@ import json
 import time
 from contextlib import ExitStack
 
-from tests.programs import PATIENCE_S, TREE, Program, free_udp_port, run
+from tests.programs import PATIENCE_S, TREE, Program, free_udp_port, run_ok
+from tests.system.commands import CARD_TERMINAL, TAPMESH
+from tests.system.deployment import LISTEN
 from tests.system.wristbands import until_gone
-
-TAPMESH = "mesh.cli:main"
-CARD_TERMINAL = "reader.simulated_terminal:simulated_terminal"
-LISTEN = ("--listen", "127.0.0.1:0")
 
 
 class Event(ExitStack):
@@ -20,9 +18,7 @@ class Event(ExitStack):
         self.directory, self.tree, self.nfc_port = directory, tree, free_udp_port()
 
     def run(self, *arguments):
-        done = run(TAPMESH, *arguments, tree=self.tree)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        return run_ok(TAPMESH, *arguments, tree=self.tree)
 
     def start(self, command, device, *options):
         """Start a device's program, and return it with its `ready` event."""
@@ -44,8 +40,7 @@ class Event(ExitStack):
         self.bar, _ = self.start("reader", "bar", "--no-mdns", *LISTEN, *links, "--phones", "127.0.0.1:0")
 
     def type(self, line, event="amber"):
-        self.bar.type(line)
-        return self.bar.until(event)
+        return self.bar.request(line, event)
 
     def tap(self, order, wristband):
         """Pay an order with a wristband, and return its new balance in cents."""
@@ -82,8 +77,7 @@ class Event(ExitStack):
 
 def phone_address(program):
     """Return the address at which a running device serves phones."""
-    announced = [line for line in program.seen if line["event"] == "phones"] or [program.until("phones")]
-    return announced[0]["address"]
+    return program.first("phones")["address"]
 
 
 def wait_until(condition):

@@ -1,9 +1,8 @@
-"""Make the stores of one version, to be kept for ever: `python -m tests.ondisk.make NUMBER_NAME`.
+"""Record this version's stores as a permanent fixture: `python -m tests.ondisk.make NUMBER_NAME`.
 
-Run it once, when the format of a store has changed, and commit the directory that it makes together with the change.
-What is there is never made again: a fixture that follows the program proves nothing. Each directory holds what a device
-and a settlement service leave on a disk, one of them killed in the middle, and `expected.json`: what the program that
-made them read from them.
+Run it once when a storage format changes, and commit the directory with that change. Never regenerate a fixture: it
+would no longer test compatibility. Each directory has the files of a crashed device and of a settlement service, and in
+`expected.json` what the recording version read from them.
 """
 
 from __future__ import annotations
@@ -38,8 +37,8 @@ from tests.ondisk.reading import DEVICE, LEDGER, OWN, REPLICA, ROOT, describe
 HERE: Final = Path(__file__).parent
 
 
-class Night:
-    """A bar, a till, a bar whose key was copied, one that was revoked, and a far one known by a piece."""
+class SampleLogs:
+    """Logs of a bar, a till, a bar with a cloned key, a revoked bar and a partly replicated bar."""
 
     def __init__(self) -> None:
         self.venue = Venue("On disk")
@@ -73,13 +72,13 @@ class Night:
         self.clone = self.bands[0].clone()
         self.bands[0].sell(self.today, 700)
         self.clone.sell(self.copied, 800)
-        given_up = self.bands[1].sell(self.today, 300)
-        self.today.abort(given_up.tap_id, self.bands[1].sealed)
+        aborted = self.bands[1].sell(self.today, 300)
+        self.today.abort(aborted.tap_id, self.bands[1].sealed)
         for _ in range(8):
             self.bands[2].sell(self.far, 50)
         self.today.append(200, b"a kind that nobody knows yet")
 
-    def case(self) -> bytes:
+    def double_spend_proof(self) -> bytes:
         """The proof that wristband 0 was spent twice."""
         one, other = self.today, self.copied
         return make_proof(
@@ -108,66 +107,66 @@ class Night:
 
 
 def put(store: BatchStore, log: LogWriter, first: int, last: int, branch: int = 0, parent: int | None = None) -> None:
-    """A part of a log as one run; a branch other than 0 without a parent is an island."""
-    run = validate_batch(log.log_id, log.entries[first : last + 1])
+    """Store part of a log as one batch. A nonzero branch without a parent is a detached segment."""
+    batch = validate_batch(log.log_id, log.entries[first : last + 1])
     store.add_log(log.log_id, log.entries[0])
     prev = log.ids[first - 1] if first else NO_PREV
     store.add_branch(log.log_id, branch, first, prev, parent=parent, attached=branch == 0 or parent is not None)
-    store.append_batch(run, branch, verified=branch == 0)
+    store.append_batch(batch, branch, verified=branch == 0)
 
 
-def write_own(path: Path, night: Night) -> BatchStore:
+def write_own(path: Path, sample: SampleLogs) -> BatchStore:
     """own.db, still open: its newest part is in the write-ahead log only."""
     store = BatchStore(path, Durability.POWER_CUT)
     with store.transaction():
-        for log in (night.yesterday, night.today):
+        for log in (sample.yesterday, sample.today):
             for run in runs_of(log, length=2):
                 put(store, log, run.first_seq, run.last_seq)
-        put(store, night.control, 0, night.control.head_seq)
+        put(store, sample.control, 0, sample.control.head_seq)
     store._db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     with store.transaction():
-        for tap_id, body in night.intents():
+        for tap_id, body in sample.intents():
             store.put_intent(tap_id, body)
-        store.put_evidence(hashlib.sha256(night.case()).digest(), night.case())
-        store.put_statement(hashlib.sha256(night.statement).digest(), night.statement)
+        store.put_evidence(hashlib.sha256(sample.double_spend_proof()).digest(), sample.double_spend_proof())
+        store.put_statement(hashlib.sha256(sample.statement).digest(), sample.statement)
     return store
 
 
-def write_replica(path: Path, night: Night) -> None:
+def write_replica(path: Path, sample: SampleLogs) -> None:
     store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
-        put(store, night.till, 0, night.till.head_seq)
-        put(store, night.copied, 0, 1)
-        put(store, night.copied, 2, night.copied.head_seq)
-        put(store, night.fork, 2, night.fork.head_seq, branch=1, parent=0)
-        put(store, night.lost, 0, night.lost.head_seq)
-        put(store, night.far, 0, 2)
-        put(store, night.far, 5, night.far.head_seq, branch=1)
+        put(store, sample.till, 0, sample.till.head_seq)
+        put(store, sample.copied, 0, 1)
+        put(store, sample.copied, 2, sample.copied.head_seq)
+        put(store, sample.fork, 2, sample.fork.head_seq, branch=1, parent=0)
+        put(store, sample.lost, 0, sample.lost.head_seq)
+        put(store, sample.far, 0, 2)
+        put(store, sample.far, 5, sample.far.head_seq, branch=1)
     store.close()
 
 
-def write_ledger(path: Path, night: Night) -> None:
-    ledger = SqliteLedger(path, night.venue.root)
-    logs = (night.till, night.yesterday, night.today, night.copied, night.lost, night.control)
+def write_ledger(path: Path, sample: SampleLogs) -> None:
+    ledger = SqliteLedger(path, sample.venue.root)
+    logs = (sample.till, sample.yesterday, sample.today, sample.copied, sample.lost, sample.control)
     ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     work = ledger.next_unverified(512)
     assert work is not None
     ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
-    ledger.accept([OfferedBatch(*run) for run in night.fork.runs(2)])
+    ledger.accept([OfferedBatch(*run) for run in sample.fork.runs(2)])
     ledger.close()
 
 
 def make(target: Path) -> None:
-    night = Night()
+    sample = SampleLogs()
     target.mkdir()
     with TemporaryDirectory() as scratch:
-        own = write_own(Path(scratch) / OWN, night)
+        own = write_own(Path(scratch) / OWN, sample)
         for name in (OWN, f"{OWN}-wal"):
             shutil.copy(Path(scratch) / name, target / name)
         own.close()
-    write_replica(target / REPLICA, night)
-    write_ledger(target / LEDGER, night)
-    for name, der in ((ROOT, night.venue.root.der), (DEVICE, night.bar.certificate.der)):
+    write_replica(target / REPLICA, sample)
+    write_ledger(target / LEDGER, sample)
+    for name, der in ((ROOT, sample.venue.root.der), (DEVICE, sample.bar.certificate.der)):
         pem = x509.load_der_x509_certificate(der).public_bytes(serialization.Encoding.PEM)
         (target / name).write_bytes(pem)
     with TemporaryDirectory() as scratch:

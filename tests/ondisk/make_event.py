@@ -111,7 +111,7 @@ def record(commit, scratch):
         event.wait_until_settled()
         start_fiscal_agent(event, scratch)  # Last: gateways publish only a register's first fiscal mark promptly.
         event.wait_for_bar(lambda status: status["fiscal"]["sent_receipt"] == 7)
-        wait_until(lambda: backend.does("SELECT count(*) FROM tapmesh_tap") == [(4,)])
+        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_tap") == [(4,)])
         save_parcels(event)
         dump = subprocess.check_output(["pg_dump", "--inserts", "--no-owner", backend.address()], text=True)
     statements = (line for line in dump.splitlines(keepends=True) if not line.startswith(("--", "\\", "\n")))

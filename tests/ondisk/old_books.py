@@ -1,4 +1,4 @@
-"""A small evening that 13490da booked otherwise than readers count it. Its ledger is in `003_old_books/`.
+"""Logs for which the ledger of 13490da disagreed with the readers. Its ledger is in `003_old_books/`.
 
 It was recorded in a checkout of 13490da, with the version of this file that is in 68aeeda::
 
@@ -12,22 +12,21 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from mesh.core.allowance import Limit
-from mesh.core.check import CheckRequest
-from mesh.views.card_record import record_hash
-
 from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.offline_limits import Limit
+from mesh.core.online_check import CheckRequest
+from mesh.entries.wristband_record import record_hash
 from tests.factory import LogWriter, Venue, Wristband
 
 EPOCH: Final = b"an old ledger..."
 
 
-def evening() -> tuple[Venue, list[LogWriter]]:
-    """A sale in a control log; a fork that is only proven; a sale that was given up and read on; a bad signature."""
+def build_logs() -> tuple[Venue, list[LogWriter]]:
+    """Build logs with a sale in the control lane, a fork proof, a spent aborted record and a bad signature."""
     venue = Venue("Old books")
     till = LogWriter(venue.device("till", Role.TILL))
     bars = [LogWriter(venue.device(f"bar {number}", Role.READER)) for number in range(3)]
@@ -45,9 +44,9 @@ def evening() -> tuple[Venue, list[LogWriter]]:
     assert proof is not None
     control.append(Kind.FORK_PROOF, proof.body)
 
-    given_up = copied.propose(bars[1].device, Operation.SALE, 500)
-    bars[1].abort(given_up.tap_id, given_up.written)
-    copied.sealed = given_up.written
+    aborted = copied.propose(bars[1].device, Operation.SALE, 500)
+    bars[1].abort(aborted.tap_id, aborted.written)
+    copied.sealed = aborted.written
     copy = copied.clone()
     copied.sell(bars[1], 4500)
     copy.sell(bars[2], 4500)
@@ -58,9 +57,9 @@ def evening() -> tuple[Venue, list[LogWriter]]:
     return venue, [till, *bars, control]
 
 
-def book(path: Path) -> SqliteLedger:
-    """A new ledger of that evening, with every signature checked."""
-    venue, logs = evening()
+def build_ledger(path: Path) -> SqliteLedger:
+    """Post the logs to a new ledger, and verify every signature."""
+    venue, logs = build_logs()
     ledger = SqliteLedger(path, venue.root, random_bytes=lambda count: EPOCH[:count])
     ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     while (work := ledger.next_unverified(512)) is not None:
@@ -71,6 +70,6 @@ def book(path: Path) -> SqliteLedger:
 if __name__ == "__main__":
     directory = Path(sys.argv[1])
     directory.mkdir()
-    book(directory / "settlement.db").close()
-    pem = ssl.DER_cert_to_PEM_cert(evening()[0].root.der)
+    build_ledger(directory / "settlement.db").close()
+    pem = ssl.DER_cert_to_PEM_cert(build_logs()[0].root.der)
     (directory / "root.pem").write_text(pem, encoding="ascii")

@@ -1,4 +1,4 @@
-"""What a program reads from the stores of one directory, in words that no later format changes."""
+"""Summarise a directory's stores independently of their format. The keys are fixed by `expected.json`."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from reader.orders.intent import decode_open_intents
+from tests.system.commands import DEVICE
 
 OWN: Final = "own.db"
 REPLICA: Final = "replica.db"
 LEDGER: Final = "settlement.db"
 ROOT: Final = "root.pem"
-DEVICE: Final = "device.pem"
 
-Words: TypeAlias = "Mapping[str, Words] | Sequence[Words] | str | int | bool | None"
+Json: TypeAlias = "Mapping[str, Json] | Sequence[Json] | str | int | bool | None"
 
 
-def describe(directory: Path) -> dict[str, Words]:
-    """Open everything as the programs do, a copy if it is to be kept: opening writes."""
+def describe(directory: Path) -> dict[str, Json]:
+    """Open the stores as the programs do. Opening writes to them, so pass a copy of a fixture."""
     root = parse_venue_root(read_certificate(directory / ROOT, "the root"))
     certificate = parse_device_certificate(read_certificate(directory / DEVICE, "the device"), root)
     identity = Identity(directory, root, certificate, create_key_file(directory / "unused.key"))
@@ -59,19 +59,19 @@ def describe(directory: Path) -> dict[str, Words]:
         }
 
 
-def _counted_to(device: Device, serial: int) -> dict[str, Words]:
+def _counted_to(device: Device, serial: int) -> dict[str, Json]:
     return {log_id.hex(): device.trust.log_trust(log_id).counted_to for log_id in device.trust.logs_of(serial)}
 
 
-def _card(device: Device, card: bytes) -> dict[str, Words]:
-    conflicts: list[Words] = [
+def _card(device: Device, card: bytes) -> dict[str, Json]:
+    conflicts: list[Json] = [
         [conflict.consumed.hex(), conflict.at_risk_minor, *sorted(tap.tap_id.hex() for tap in conflict.taps)]
         for conflict in device.cards.conflicts(card)
     ]
     return {"balance_minor": device.cards.account(card).balance_minor, "conflicts": conflicts}
 
 
-def _ledger(directory: Path) -> dict[str, Words]:
+def _ledger(directory: Path) -> dict[str, Json]:
     root = parse_venue_root(read_certificate(directory / ROOT, "the root"))
     with closing(SqliteLedger(directory / LEDGER, root)) as ledger:
         totals = ledger.totals()

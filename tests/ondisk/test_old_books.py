@@ -1,4 +1,4 @@
-"""A ledger of 13490da is booked anew, once, at its first start: whole, told to people, safe against power cuts."""
+"""A ledger of release 13490da is rebuilt once, atomically and with a notice, when it is first opened."""
 
 from __future__ import annotations
 
@@ -19,47 +19,45 @@ from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, Fate, simulated_disk
-from tests.ondisk.old_books import book, evening
+from tests.ondisk.old_books import build_ledger, build_logs
 
 OLD: Final = Path(__file__).parent / "003_old_books" / "settlement.db"
-ROOT: Final = evening()[0].root
+ROOT: Final = build_logs()[0].root
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """The old ledger, to be written to."""
+    """A writable copy of the old ledger."""
     return Path(shutil.copy(OLD, tmp_path / "settlement.db"))
 
 
 @pytest.fixture
 def new(tmp_path: Path) -> Iterator[SqliteLedger]:
-    """What the program of today books of the same evening."""
-    with closing(book(tmp_path / "new.db")) as ledger:
+    """This version's ledger of the same logs."""
+    with closing(build_ledger(tmp_path / "new.db")) as ledger:
         yield ledger
 
 
-def said(ledger: SqliteLedger) -> dict[str, Any]:
-    """All that a ledger answers for, but when it came to that."""
+def snapshot(ledger: SqliteLedger) -> dict[str, Any]:
+    """Return the ledger's report, acknowledgements and online check results, without change counters."""
     receipts = {(state.log_id, state.head): state for state in ledger.changes(0, 99).heads}
     answers = {one.record_hash: one.judgement for one in ledger.answered(0, 99).questions}
     return {**ledger_report(ledger), "receipts": receipts, "answers": answers}
 
 
-def test_an_old_ledger_is_booked_anew_from_its_entries_and_then_says_what_a_new_one_does(
-    path: Path, new: SqliteLedger
-) -> None:
-    told: list[str] = []
+def test_rebuilt_ledger_equals_a_new_one(path: Path, new: SqliteLedger) -> None:
+    progress: list[str] = []
     with closing(SqliteLedger(path, ROOT, read_only=True)) as old:
-        before = said(old)
-    with closing(SqliteLedger(path, ROOT, progress=told.append)) as ledger:
-        after = said(ledger)
+        before = snapshot(old)
+    with closing(SqliteLedger(path, ROOT, progress=progress.append)) as ledger:
+        after = snapshot(ledger)
         again = {state.log_id for state in ledger.changes(max_change(OLD), 99).heads}
-    assert after == said(new)
+    assert after == snapshot(new)
     assert after["accounts"]["loss"] == 4000 and before["accounts"]["loss"] == 0
     assert after["epoch"] == before["epoch"], "gateways need not compare everything again"
     differ = {place[0] for place, state in after["receipts"].items() if before["receipts"][place] != state}
     assert differ and differ == again, "they hear of every receipt that says something else now, and of no other"
-    assert "rebuilding it" in told[0] and f"{after['entries']} entries" in told[0]
+    assert "rebuilding it" in progress[0] and f"{after['entries']} entries" in progress[0]
 
 
 def max_change(path: Path) -> int:
@@ -69,36 +67,34 @@ def max_change(path: Path) -> int:
     return changed
 
 
-def test_it_is_booked_anew_once_and_again_only_where_the_earlier_program_wrote_to_it_since(path: Path) -> None:
-    told: list[str] = []
+def test_rebuild_repeats_only_after_the_old_version_has_written(path: Path) -> None:
+    progress: list[str] = []
     SqliteLedger(path, ROOT).close()
-    SqliteLedger(path, ROOT, progress=told.append).close()
-    assert told == []
+    SqliteLedger(path, ROOT, progress=progress.append).close()
+    assert progress == []
     with closing(apsw.Connection(str(path))) as database:
         database.execute("UPDATE log SET changed = changed + 100 WHERE number = 1")
-    SqliteLedger(path, ROOT, progress=told.append).close()
-    assert told
+    SqliteLedger(path, ROOT, progress=progress.append).close()
+    assert progress
 
 
-def test_one_with_the_keys_of_the_earlier_program_is_booked_anew_whatever_rules_it_was_booked_by(
-    path: Path, new: SqliteLedger
-) -> None:
+def test_old_indexes_force_a_rebuild_whatever_the_rules_version(path: Path, new: SqliteLedger) -> None:
     with closing(apsw.Connection(str(path))) as database:
         database.execute("CREATE TABLE rules (number INTEGER NOT NULL, changed INTEGER NOT NULL)")
         database.execute("INSERT INTO rules SELECT ?, max(changed) FROM log", (POSTING_RULES_VERSION,))
     with closing(SqliteLedger(path, ROOT)) as ledger:
-        assert said(ledger) == said(new)
-    assert keys_of(path) == keys_of(path.with_name("new.db")) != keys_of(OLD)
+        assert snapshot(ledger) == snapshot(new)
+    assert indexes_of(path) == indexes_of(path.with_name("new.db")) != indexes_of(OLD)
 
 
-def keys_of(path: Path) -> set[tuple[Any, ...]]:
+def indexes_of(path: Path) -> set[tuple[Any, ...]]:
     with closing(apsw.Connection(str(path))) as database:
         (version,) = database.execute("PRAGMA user_version").fetchall()
         indices = "SELECT name, sql FROM sqlite_schema WHERE tbl_name = 'tap'"
         return {version, *database.execute(indices).fetchall()}
 
 
-def test_until_then_it_is_shown_as_it_is_and_verify_calls_nothing_wrong(path: Path) -> None:
+def test_read_only_commands_report_an_outdated_ledger_without_changing_it(path: Path) -> None:
     before = path.read_bytes()
     with closing(SqliteLedger(path, ROOT, read_only=True)) as ledger:
         lines = list(format_ledger(ledger, now_ms=0))
@@ -130,7 +126,7 @@ def damage(statement: str) -> Callable[[Path], None]:
     ],
     ids=["a byte", "all of it", "gone"],
 )
-def test_an_entry_that_is_damaged_is_named_and_the_old_books_stay(path: Path, harm: Callable[[Path], None]) -> None:
+def test_damaged_entry_is_reported_and_aborts_the_rebuild(path: Path, harm: Callable[[Path], None]) -> None:
     harm(path)
     before = lines_of(apsw.Connection(str(path)))
     with pytest.raises(LedgerDamaged, match=r"'\w+.*, log [0-9a-f]{32}.*Nothing was changed.*backup"):
@@ -145,7 +141,7 @@ def lines_of(database: apsw.Connection) -> list[tuple[Any, ...]]:
         return lines + (database.execute("SELECT * FROM sums ORDER BY card").fetchall() if has_sums else [])
 
 
-def test_a_power_cut_at_any_moment_leaves_the_old_books_or_the_new_ones(path: Path, new: SqliteLedger) -> None:
+def test_rebuild_is_atomic_under_power_cuts(path: Path, new: SqliteLedger) -> None:
     image = {str(path): OLD.read_bytes()}
     with simulated_disk() as vfs:
         whole = vfs.insert(Disk(image))
@@ -161,5 +157,5 @@ def test_a_power_cut_at_any_moment_leaves_the_old_books_or_the_new_ones(path: Pa
             seen.add(tuple(lines_of(apsw.Connection(str(path), vfs=vfs.name))))
             vfs.insert(Disk(left))
             with closing(SqliteLedger(path, ROOT, vfs=vfs.name)) as ledger:
-                assert said(ledger) == said(new)
+                assert snapshot(ledger) == snapshot(new)
     assert seen == {tuple(lines_of(apsw.Connection(str(place)))) for place in (OLD, path.with_name("new.db"))}

@@ -1,4 +1,4 @@
-"""Stores that earlier programs left open, and say what they said then. Their directories are never made again."""
+"""Stores written by earlier versions open with the same contents. Never regenerate the fixtures."""
 
 from __future__ import annotations
 
@@ -23,14 +23,13 @@ FIXTURES: Final = sorted(path.parent for path in Path(__file__).parent.glob("*/e
 
 
 @pytest.fixture(params=FIXTURES, ids=lambda path: path.name)
-def kept(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+def directory(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     """A copy of one fixture: opening writes."""
     return Path(shutil.copytree(request.param, tmp_path / "device"))
 
 
-def expected(kept: Path) -> dict[str, Any]:
-    words: dict[str, Any] = json.loads((kept / "expected.json").read_text(encoding="utf-8"))
-    return words
+def expected(directory: Path) -> dict[str, Any]:
+    return json.loads((directory / "expected.json").read_text(encoding="utf-8"))
 
 
 def test_there_are_fixtures() -> None:
@@ -38,26 +37,26 @@ def test_there_are_fixtures() -> None:
 
 
 @pytest.mark.proves("S3.5")
-def test_stores_of_an_earlier_program_say_what_they_said_then(kept: Path) -> None:
-    found = json.loads(json.dumps(describe(kept)))
-    for name, then in expected(kept).items():
-        assert found[name] == then, name
+def test_old_stores_have_their_recorded_contents(directory: Path) -> None:
+    found = json.loads(json.dumps(describe(directory)))
+    for name, recorded in expected(directory).items():
+        assert found[name] == recorded, name
 
 
-def test_stores_of_an_earlier_program_say_it_again_after_they_were_opened(kept: Path) -> None:
-    describe(kept)
-    (kept / "unused.key").unlink()
-    assert json.loads(json.dumps(describe(kept)))["frontier"] == expected(kept)["frontier"]
+def test_old_stores_keep_their_frontier_when_reopened(directory: Path) -> None:
+    describe(directory)
+    (directory / "unused.key").unlink()
+    assert json.loads(json.dumps(describe(directory)))["frontier"] == expected(directory)["frontier"]
 
 
-def test_stores_of_an_earlier_program_can_be_looked_into(kept: Path) -> None:
-    look = inspect_directory(kept)
-    assert sum(log.entries for log in look.logs()) == expected(kept)["entries"]
+def test_old_stores_can_be_inspected(directory: Path) -> None:
+    look = inspect_directory(directory)
+    assert sum(log.entries for log in look.logs()) == expected(directory)["entries"]
     assert look.problems == []
 
 
 def make_newer(path: Path, version: int) -> bytes:
-    """What a program of the next version would leave."""
+    """Set the schema version, and return the file's bytes."""
     database = apsw.Connection(str(path))
     database.execute(f"PRAGMA user_version={version}; PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     database.close()
@@ -65,16 +64,16 @@ def make_newer(path: Path, version: int) -> bytes:
 
 
 @pytest.mark.parametrize("name", [OWN, REPLICA])
-def test_store_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(kept: Path, name: str) -> None:
-    before = make_newer(kept / name, 2)
+def test_store_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(directory: Path, name: str) -> None:
+    before = make_newer(directory / name, 2)
     with pytest.raises(StoreDamaged, match=rf"{name} .*version 2.*reads (version )?1"):
-        BatchStore(kept / name, Durability.POWER_CUT)
-    assert (kept / name).read_bytes() == before
+        BatchStore(directory / name, Durability.POWER_CUT)
+    assert (directory / name).read_bytes() == before
 
 
-def test_ledger_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(kept: Path) -> None:
-    root = parse_venue_root(read_certificate(kept / ROOT, "the root"))
-    before = make_newer(kept / LEDGER, 3)
+def test_ledger_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(directory: Path) -> None:
+    root = parse_venue_root(read_certificate(directory / ROOT, "the root"))
+    before = make_newer(directory / LEDGER, 3)
     with pytest.raises(LedgerDamaged, match=rf"{LEDGER} .*version 3.*reads (version )?2"):
-        SqliteLedger(kept / LEDGER, root)
-    assert (kept / LEDGER).read_bytes() == before
+        SqliteLedger(directory / LEDGER, root)
+    assert (directory / LEDGER).read_bytes() == before

@@ -70,10 +70,10 @@ def test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event):
 @pytest.mark.full
 def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_program):
     with postgres(require_program) as backend:
-        backend.does((event.directory / "backend.sql").read_text(encoding="utf-8"))
-        recorded = set(backend.does("SELECT * FROM tapmesh_tap"))
+        backend.execute((event.directory / "backend.sql").read_text(encoding="utf-8"))
+        recorded = set(backend.execute("SELECT * FROM tapmesh_tap"))
         assert len(recorded) == 4
         event.open(backend.address())
         event.tap("order beer", "ntag213")
-        wait_until(lambda: backend.does("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
-        assert recorded < set(backend.does("SELECT * FROM tapmesh_tap"))
+        wait_until(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
+        assert recorded < set(backend.execute("SELECT * FROM tapmesh_tap"))

@@ -1,4 +1,4 @@
-"""A program over the same frame as ours that signs entries as fast as it can and says which are on its disk."""
+"""A device program that appends entries as fast as it can, and reports each once it is durable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bars on a local network of namespaces: the real reader, an emulated wristband held to it, orders typed at it."""
+"""Real readers with emulated wristbands, each in its own network namespace."""
 
 from __future__ import annotations
 
@@ -13,25 +13,24 @@ from typing import Final
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_tap
 from mesh.shell.storage.read_only import inspect_directory
-from tests.programs import Line, Program, run
+from tests.programs import Line, Program, run_ok
+from tests.system.commands import READER, WRISTBAND
+from tests.system.deployment import create_office, enrol
 from tests.system.lan import Host
 from tests.system.processes import status
 from tests.system.wristbands import until_gone
 
-READER: Final = "reader.cli:reader"
-WRISTBAND: Final = "reader.cli_wristband:wristband"
-VENUE: Final = "mesh.commands.venue:venue"
 ZONE: Final = "field"
 NFC_PORT: Final = 17_700
-"""Of the loopback of each namespace."""
+"""A port on each namespace's own loopback interface."""
 
-SETTLED_S_MAX: Final = 120.0
-ASK_AGAIN_S: Final = 1.0
+CONVERGENCE_S_MAX: Final = 120.0
+POLL_S: Final = 1.0
 
 
 @dataclass
 class Bar:
-    """One reader with its device directory; what it acknowledged outlives what is running."""
+    """A reader and its device directory. The set of approved taps survives restarts."""
 
     host: Host
     directory: Path
@@ -40,8 +39,8 @@ class Bar:
     reader: Program | None = None
     wristband: Program | None = None
     paid: set[str] = field(default_factory=set)
-    """Tap ids that went green here."""
-    held: Path | None = None
+    """Ids of the taps approved here."""
+    presented: Path | None = None
     has_paid: bool = False
 
     @property
@@ -57,36 +56,36 @@ class Bar:
     def own_wristband(self) -> Path:
         return self.images / self.directory.name
 
-    def open(self) -> None:
+    def open(self, *options: str) -> None:
         """Start the reader: nothing is configured but the enrolment."""
         device = f"udp:127.0.0.1:{NFC_PORT}"
-        options = ("--dir", self.directory, "--device", device, "--json", "--until-eof")
+        options = ("--dir", self.directory, "--device", device, "--json", "--until-eof", *options)
         self.reader = self.stack.enter_context(self.host.program(READER, "run", *options))
 
-    def hold(self, image: Path) -> None:
-        """Hold a wristband to the reader until it is taken away."""
-        self.take_away()
+    def present(self, image: Path) -> None:
+        """Present a wristband until it is removed."""
+        self.remove_wristband()
         options = ("--port", str(NFC_PORT), "--image", image, "--json", "--no-waiting")
         self.wristband = self.stack.enter_context(self.host.program(WRISTBAND, "run", *options))
         self.wristband.until("ready")
-        self.held, self.has_paid = image, False
+        self.presented, self.has_paid = image, False
 
-    def take_away(self) -> None:
+    def remove_wristband(self) -> None:
         if self.wristband is not None:
             self.wristband.kill()
-            self.wristband = self.held = None
+            self.wristband = self.presented = None
 
     def order(self, text: str) -> None:
-        """The wristband that paid the last order is held there anew: it pays once each time."""
-        if self.held is not None and self.has_paid:
-            image = self.held
-            self.take_away()
+        """Enter an order. A wristband that has paid is presented again, since it pays once per presentation."""
+        if self.presented is not None and self.has_paid:
+            image = self.presented
+            self.remove_wristband()
             until_gone(self.running)
-            self.hold(image)
+            self.present(image)
         self.running.type(text)
 
     def outcome(self) -> Line:
-        """What became of the order; what went green is remembered."""
+        """Wait for the order's outcome, and record it if approved."""
         line = self.running.until("green", "red")
         self.has_paid = line["event"] == "green"
         if self.has_paid:
@@ -100,34 +99,30 @@ class Bar:
         return line
 
     def kill(self) -> None:
-        """`kill -9`."""
         self.running.kill()
         self.reader = None
 
 
 def make_venue(directory: Path, name: str) -> Path:
-    """The office of a venue with one zone."""
-    _done(VENUE, "init", directory, "--name", name, "--zone", ZONE, "--per-tap-cap", "50")
-    return directory
+    """Create the office of a venue with one zone."""
+    return create_office(directory, name=name, zone=ZONE)
 
 
-def enrol(venue: Path, host: Host, directory: Path, stack: ExitStack) -> Bar:
-    """A bar whose device may sell and top up."""
+def enrol_bar(venue: Path, host: Host, directory: Path, stack: ExitStack) -> Bar:
+    """Enrol a device that can sell and top up."""
     device, images = directory / host.name.replace(" ", "-"), directory / "wristbands"
     images.mkdir(exist_ok=True)
-    roles = ("--role", "reader", "--role", "till")
-    _done(VENUE, "enrol", host.name, *roles, "--venue", venue, "--device", device)
+    enrol(venue, host.name, "reader", "till", directory=device)
     return Bar(host, device, images, stack)
 
 
 def clone(image: Path, copy: Path) -> Path:
-    """A second wristband that no reader can tell from the first."""
-    _done(WRISTBAND, "clone", image, copy)
+    run_ok(WRISTBAND, "clone", image, copy)
     return copy
 
 
 def open_all(bars: Iterable[Bar]) -> None:
-    """Start these at once."""
+    """Start the readers concurrently."""
     opening = list(bars)
     for bar in opening:
         bar.open()
@@ -135,36 +130,35 @@ def open_all(bars: Iterable[Bar]) -> None:
         bar.running.until("ready")
 
 
-def hold_all(bars: Iterable[Bar]) -> None:
-    """Hold its own wristband to each."""
+def present_all(bars: Iterable[Bar]) -> None:
+    """Present each bar's own wristband."""
     for bar in bars:
-        bar.hold(bar.own_wristband)
+        bar.present(bar.own_wristband)
 
 
 @dataclass(frozen=True)
-class Ties:
-    """The names of those to whom a bar had links, and how many lines it had said by then."""
+class LinkSnapshot:
+    """A bar's linked peers, and the number of events that it had printed at that time."""
 
     bar: Bar
     names: set[str]
-    said: int
+    events_seen: int
 
     def until_parted(self, peers: set[str]) -> None:
-        """Wait until it has said since then, of all of these that it had links to, that they are gone."""
-        since = self.bar.running.seen[self.said :]
+        """Wait until the bar has reported losing each link that it had to one of `peers`."""
+        since = self.bar.running.seen[self.events_seen :]
         missing = self.names & peers - {line["peer"] for line in since if line["event"] == "parted"}
         while missing:
             missing.discard(self.bar.running.until("parted")["peer"])
 
 
-def ties(bar: Bar) -> Ties:
-    """To whom it has links now."""
+def snapshot_links(bar: Bar) -> LinkSnapshot:
     linked = set(status(bar.running)["links"])
-    return Ties(bar, linked, len(bar.running.seen))
+    return LinkSnapshot(bar, linked, len(bar.running.seen))
 
 
-def ring(bars: Iterable[Bar], text: str, times: int = 1) -> None:
-    """The same order at each of these bars at once, so many times; each is paid."""
+def pay_at_all(bars: Iterable[Bar], text: str, times: int = 1) -> None:
+    """Pay the same order at all bars concurrently, `times` times."""
     selling = list(bars)
     for _ in range(times):
         for bar in selling:
@@ -174,60 +168,52 @@ def ring(bars: Iterable[Bar], text: str, times: int = 1) -> None:
             assert line["event"] == "green", (bar.name, line)
 
 
-def settle(bars: Sequence[Bar]) -> str:
-    """Wait until all hold the same, while nothing is sold; the digest of what they hold.
+def until_converged(bars: Sequence[Bar]) -> str:
+    """Wait until idle bars store the same entries, and return their digest.
 
-    What one holds only grows, so while they differ the one that holds least has something to get. Only a mesh that
-    hangs is stopped by the bound.
+    Stores only grow, so until then the bar with the fewest entries must receive more.
     """
-    bound = time.monotonic() + SETTLED_S_MAX
+    deadline = time.monotonic() + CONVERGENCE_S_MAX
     while True:
-        told = [status(bar.running) for bar in bars]
-        if len({line["digest"] for line in told}) == 1:
-            digest: str = told[0]["digest"]
-            return digest
-        pairs = list(zip(told, bars, strict=True))
-        assert time.monotonic() < bound, {bar.name: (line["entries"], line["links"]) for line, bar in pairs}
+        statuses = [status(bar.running) for bar in bars]
+        if len({line["digest"] for line in statuses}) == 1:
+            return statuses[0]["digest"]
+        pairs = list(zip(statuses, bars, strict=True))
+        assert time.monotonic() < deadline, {bar.name: (line["entries"], line["links"]) for line, bar in pairs}
         least = min(pairs, key=lambda pair: int(pair[0]["entries"]))[1]
         with suppress(queue.Empty):
-            least.running.until_within(ASK_AGAIN_S, "held")
+            least.running.until_within(POLL_S, "held")
 
 
 def stop(bars: Iterable[Bar]) -> None:
-    """Close the bars as staff do."""
+    """Quit the readers, and assert clean exits."""
     closing = list(bars)
     for bar in closing:
-        bar.take_away()
+        bar.remove_wristband()
         bar.order("quit")
     assert [bar.running.wait() for bar in closing] == [0] * len(closing)
 
 
-def held(bar: Bar) -> dict[str, list[str]]:
-    """Every log in its stores, as `tapmesh log show --raw` shows it: id to signed bytes, in order.
+def stored_logs(bar: Bar) -> dict[str, list[str]]:
+    """Return each stored log's entries in hexadecimal, by log id.
 
-    Without what a reader says when it is stopped, when others may have gone: where its logs end, and its taps' speed.
+    END and LATENCY entries are omitted: a reader writes them on shutdown, when its peers may be gone.
     """
-    look = inspect_directory(bar.directory)
+    stores = inspect_directory(bar.directory)
     logs = {
         log.log_id.hex(): [
             seen.data.hex()
-            for seen in look.entries(log)
+            for seen in stores.entries(log)
             if seen.entry is None or seen.entry.kind not in {Kind.END, Kind.LATENCY}
         ]
-        for log in look.logs()
+        for log in stores.logs()
     }
-    assert look.problems == []
+    assert stores.problems == []
     return {log_id: entries for log_id, entries in logs.items() if len(entries) > 1}
 
 
-def taps_held(bar: Bar) -> set[str]:
-    """The ids of all taps in its stores."""
-    look = inspect_directory(bar.directory)
-    entries = [seen.entry for log in look.logs() for seen in look.entries(log)]
-    assert look.problems == []
+def stored_tap_ids(bar: Bar) -> set[str]:
+    stores = inspect_directory(bar.directory)
+    entries = [seen.entry for log in stores.logs() for seen in stores.entries(log)]
+    assert stores.problems == []
     return {decode_tap(e.body).tap_id.hex() for e in entries if e is not None and e.kind == Kind.TAP}
-
-
-def _done(command: str, *arguments: str | Path) -> None:
-    done = run(command, *arguments)
-    assert done.returncode == 0, done.stderr

@@ -1,4 +1,4 @@
-"""A local network of this test alone, and what was started on it."""
+"""Fixtures for process cleanup and private networks."""
 
 from __future__ import annotations
 
@@ -7,13 +7,19 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.system.lan import Lan, lacking, lan
+from tests.system.lan import Lan, lan, unavailable_reason
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
 
 
 @pytest.fixture
 def place(require_system: Callable[[bool, str], None]) -> Iterator[Lan]:
-    """A network of namespaces; the test is skipped, in CI fails, where this machine or user cannot have one."""
-    lacks = lacking()
+    """A LAN of network namespaces. If they are unavailable the test is skipped, or fails in CI."""
+    lacks = unavailable_reason()
     require_system(not lacks, lacks)
     with lan() as made:
         yield made
@@ -21,6 +27,6 @@ def place(require_system: Callable[[bool, str], None]) -> Iterator[Lan]:
 
 @pytest.fixture
 def programs(place: Lan) -> Iterator[ExitStack]:
-    """Everything that was started ends before the network does."""
+    """An exit stack that is closed before the LAN."""
     with ExitStack() as stack:
         yield stack

@@ -1,7 +1,4 @@
-"""What a switch sees of who dials whom: one JSON line for each TCP connection that is tried on any of its cables.
-
-``tests.system.dials:watch`` runs in the namespace of the switches.
-"""
+"""A packet sniffer for the switches' namespace. It prints one JSON line per TCP connection attempt."""
 
 from __future__ import annotations
 
@@ -21,34 +18,34 @@ FRAME_BYTES_MAX: Final = 65_536
 
 
 def watch() -> None:
-    """Tell until killed; a frame that several cables carry is told once for each. Any line typed asks: is that all?"""
+    """Report attempts, once per port that carries them. A line of input flushes the backlog and prints `all`."""
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL)) as cables:
         cables.setblocking(False)
-        _say("ready")
+        _emit("ready")
         while True:
             asked = sys.stdin in select.select([cables, sys.stdin], [], [])[0]
             with suppress(BlockingIOError):
                 while True:
-                    _tell(cables.recv(FRAME_BYTES_MAX))
+                    _report(cables.recv(FRAME_BYTES_MAX))
             if asked:
                 if not sys.stdin.readline():
                     return
-                _say("all")
+                _emit("all")
 
 
-def _tell(frame: bytes) -> None:
-    tried = dial_in(frame)
+def _report(frame: bytes) -> None:
+    tried = parse_syn(frame)
     if tried is not None:
-        _say("dial", source=tried[0], target=tried[1])
+        _emit("dial", source=tried[0], target=tried[1])
 
 
-def _say(event: str, **fields: str) -> None:
+def _emit(event: str, **fields: str) -> None:
     sys.stdout.write(f"{json.dumps({'event': event, **fields})}\n")
     sys.stdout.flush()
 
 
-def dial_in(frame: bytes) -> tuple[str, str] | None:
-    """From which address to which, if this Ethernet frame is the first of a TCP connection over IPv4 (RFC 9293)."""
+def parse_syn(frame: bytes) -> tuple[str, str] | None:
+    """Return the source and destination addresses if the Ethernet frame is an IPv4 TCP SYN (RFC 9293)."""
     if len(frame) < 14 + 20 or struct.unpack_from("!H", frame, 12) != (ETH_P_IP,):
         return None
     packet = frame[14:]

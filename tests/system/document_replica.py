@@ -1,4 +1,7 @@
-"""Merge and edit venue documents with whichever version of tapmesh is on the path. One JSON request per line."""
+"""Merge and edit venue configurations with whichever tapmesh is on the path. One JSON request per line.
+
+This module also runs under released versions, so it must use their API names.
+"""
 
 import json
 import sys

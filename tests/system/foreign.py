@@ -1,4 +1,4 @@
-"""A foreign machine on the network: Avahi, which knows nothing of us, on a message bus of its own."""
+"""Avahi on a private message bus, as an independent mDNS client."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ enable-wide-area=no
 disable-publishing=yes
 """
 _ESCAPE: Final = re.compile(rb"\\(\d{3}|.)")
-# Avahi writes to a folder of the system's: a mount namespace gives it an empty one. With a process namespace the end of
-# one process is the end of all, also of the bus, which puts itself into the background once it can be used.
+# A mount namespace gives Avahi an empty /run. A PID namespace ensures that the daemonised bus exits with it.
 START: Final = """
 mount -t tmpfs tmpfs /run && mkdir /run/avahi-daemon
 dbus-daemon --config-file={directory}/bus.conf --fork --nopidfile
@@ -45,7 +44,7 @@ exec avahi-daemon --file={directory}/avahi.conf --no-drop-root --no-chroot --no-
 
 
 @dataclass(frozen=True)
-class Seen:
+class ServiceInstance:
     """One service instance as `avahi-browse` resolved it; `texts` are the strings of its TXT record."""
 
     name: str
@@ -57,21 +56,21 @@ class Seen:
 
 @dataclass(frozen=True)
 class Browser:
-    """`avahi-browse`, as somebody types it who wonders what is on this network."""
+    """A wrapper for `avahi-browse`."""
 
     command: tuple[str, ...]
 
-    def look(self) -> dict[str, Seen]:
-        """What there is now, by name. A cached instance is shown at once, others within about a second."""
+    def browse(self) -> dict[str, ServiceInstance]:
+        """Return the current instances by name. Uncached ones take about a second to appear."""
         done = subprocess.run(self.command, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
         assert done.returncode == 0, done.stderr
-        seen: dict[str, Seen] = {}
+        seen: dict[str, ServiceInstance] = {}
         for line in done.stdout.splitlines():
             # Semicolons in a name are escaped; in the texts, which are last, they are not.
             match line.split(";", maxsplit=9):
                 case ["=", _, "IPv4", name, _, "local", host, address, port, texts]:
                     assert name not in seen, f"{name} is there twice"
-                    seen[name] = Seen(name, host, address, int(port), _strings(texts))
+                    seen[name] = ServiceInstance(name, host, address, int(port), _strings(texts))
                 case ["-", _, "IPv4", name, *_]:
                     seen.pop(name, None)
                 case ["+", *_]:
@@ -80,22 +79,21 @@ class Browser:
                     raise AssertionError(f"avahi-browse said {fields}")
         return seen
 
-    def until(self, true: Callable[[dict[str, Seen]], bool]) -> dict[str, Seen]:
-        """Look again until it is as wanted; only what never comes is stopped by the bound."""
-        bound = time.monotonic() + PATIENCE_S
-        while not true(seen := self.look()):
-            assert time.monotonic() < bound, seen
+    def until(self, condition: Callable[[dict[str, ServiceInstance]], bool]) -> dict[str, ServiceInstance]:
+        """Browse repeatedly until the instances meet `condition`."""
+        deadline = time.monotonic() + PATIENCE_S
+        while not condition(seen := self.browse()):
+            assert time.monotonic() < deadline, seen
         return seen
 
 
 @contextmanager
 def avahi(host: Host, directory: Path) -> Iterator[Browser]:
-    """Avahi on this host."""
     directory.mkdir()
     bus = directory / "bus"
     (directory / "bus.conf").write_text(BUS.format(bus=bus), encoding="utf-8")
     (directory / "avahi.conf").write_text(AVAHI, encoding="utf-8")
-    apart = (
+    isolated = (
         "unshare",
         "--mount",
         "--pid",
@@ -105,18 +103,18 @@ def avahi(host: Host, directory: Path) -> Iterator[Browser]:
         "env",
         f"DBUS_SYSTEM_BUS_ADDRESS=unix:path={bus}",
     )
-    with _running([*host.namespace.inside, *apart, "sh", "-euc", START.format(directory=directory)]) as daemon:
-        said = ""
-        while "Server startup complete" not in said:
-            said = daemon.get(timeout=PATIENCE_S)
-            assert said, "avahi did not start"
+    with _running([*host.namespace.inside, *isolated, "sh", "-euc", START.format(directory=directory)]) as daemon:
+        line = ""
+        while "Server startup complete" not in line:
+            line = daemon.get(timeout=PATIENCE_S)
+            assert line, "avahi did not start"
         browse = ("avahi-browse", "--parsable", "--resolve", "--terminate", SERVICE_TYPE.removesuffix(".local."))
         yield Browser((*host.namespace.inside, "env", f"DBUS_SYSTEM_BUS_ADDRESS=unix:path={bus}", *browse))
 
 
 @contextmanager
 def _running(command: list[str]) -> Iterator[SimpleQueue[str]]:
-    """The lines of a process, which is ended with the block; an empty one is its end."""
+    """Run a process during the block, and yield a queue of its lines. An empty string marks the end."""
     lines: SimpleQueue[str] = SimpleQueue()
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -139,7 +137,7 @@ def _running(command: list[str]) -> Iterator[SimpleQueue[str]]:
 
 
 def _strings(texts: str) -> tuple[str, ...]:
-    """Quoted strings, the last one first, with a decimal number for each byte that is not printable ASCII."""
+    """Parse TXT strings, which Avahi prints quoted, in reverse order and with decimal escapes."""
     strings = re.findall(r'"((?:[^"\\]|\\.)*)"', texts)
     return tuple(_ESCAPE.sub(_byte, text.encode()).decode() for text in reversed(strings))
 

@@ -1,6 +1,6 @@
-"""Become one of our commands inside something else: a network namespace, a machine without a network.
+"""Run a command through a wrapper such as `nsenter` or `prlimit`, keeping the process id.
 
-``tests.system.inside:enter PREFIX... -- MODULE:NAME ARGUMENTS...`` replaces this process, so its id is the command's.
+Usage: ``tests.system.inside:enter PREFIX... -- MODULE:NAME ARGUMENTS...``
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Hosts on cables of their own: network namespaces joined by bridges, on a machine that notices nothing of it.
+"""A virtual LAN of network namespaces and bridges, isolated from the machine's own network.
 
 ::
 
@@ -8,8 +8,8 @@
         place.plug(bar, "yard")                    # its cable is in another switch now
         place.cut(bar)                             # its cable is pulled out
 
-Nothing can be left behind: a namespace has no name and lives as long as a process is in it. The process that holds it
-open ends with its standard input, programs are killed by the kernel when whoever started them ends, however that came.
+Nothing leaks, even after a crash: namespaces are anonymous, the process that keeps one alive exits when its standard
+input closes, and the kernel kills programs when their parent exits.
 """
 
 from __future__ import annotations
@@ -28,11 +28,10 @@ from tests.programs import Program
 NEEDED: Final = ("ip", "tc", "unshare", "nsenter", "setpriv")
 PATIENCE_S: Final = 20
 INTERFACE: Final = "eth0"
-"""What a host calls its end of the cable."""
 
 
 class Namespace:
-    """A network of its own that is gone when nothing runs in it any more."""
+    """An anonymous network namespace."""
 
     def __init__(self) -> None:
         unshare = ["unshare", "--net", "--", "sh", "-c", "echo ready; exec cat"]
@@ -44,28 +43,27 @@ class Namespace:
 
     @property
     def pid(self) -> int:
-        """A process that is in it."""
         return self._holder.pid
 
     @property
     def inside(self) -> tuple[str, ...]:
-        """What to put before a command that is to run in it, and to end when this process ends."""
+        """A prefix that runs a command in this namespace, and kills it when its parent exits."""
         return ("nsenter", f"--net=/proc/{self.pid}/ns/net", "setpriv", "--pdeathsig", "KILL")
 
     def ip(self, *batch: str) -> None:
-        """Commands of `ip` without the `ip`, all of them in one process."""
-        self._ip("-batch", "-", said="\n".join(batch))
+        """Run a batch of `ip` subcommands."""
+        self._ip("-batch", "-", stdin="\n".join(batch))
 
-    def interface(self, *what: str) -> dict[str, Any]:
-        """What `ip -json WHAT` says about the one interface that it was asked about."""
-        (shown,) = json.loads(self._ip("-json", *what))
+    def interface(self, *arguments: str) -> dict[str, Any]:
+        """Return the output of an `ip -json` query for one interface."""
+        (shown,) = json.loads(self._ip("-json", *arguments))
         assert isinstance(shown, dict)
         return shown
 
-    def _ip(self, *arguments: str, said: str = "") -> str:
+    def _ip(self, *arguments: str, stdin: str = "") -> str:
         command = [*self.inside, "ip", *arguments]
-        done = subprocess.run(command, input=said, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
-        assert done.returncode == 0, f"{arguments} {said}: {done.stderr}"
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+        assert done.returncode == 0, f"{arguments} {stdin}: {done.stderr}"
         return done.stdout
 
     def close(self) -> None:
@@ -88,24 +86,23 @@ class Host:
 
     @property
     def address(self) -> str:
-        """As it was given at first."""
+        """The initial IPv4 address."""
         return f"10.88.0.{self.number}"
 
     def program(self, command: str, *arguments: str | Path) -> Program:
-        """One of our commands, running here; killed if this process ends without having done so."""
+        """Start a command on this host."""
         return Program("tests.system.inside:enter", *self.namespace.inside, "--", command, *arguments)
 
     def take_address(self, address: str) -> None:
-        """Another address instead of the one it has, as a DHCP server with other ideas gives it."""
+        """Replace the IPv4 address, as a new DHCP lease would."""
         self.lose_address()
         self.namespace.ip(f"address add {address}/16 dev {INTERFACE}")
 
     def lose_address(self) -> None:
-        """No IPv4 address any more, as when the DHCP server is gone and the lease has ended."""
+        """Remove the IPv4 address, as an expired DHCP lease would."""
         self.namespace.ip(f"address flush dev {INTERFACE} scope global")
 
     def lose_ipv6(self) -> None:
-        """As on a machine where it is switched off."""
         self.namespace.ip(f"address flush dev {INTERFACE} scope link")
 
     def addresses(self) -> set[str]:
@@ -113,7 +110,7 @@ class Host:
         return {address["local"] for address in shown["addr_info"]}
 
     def bytes_moved(self) -> dict[str, int]:
-        """Bytes that its interface sent and received since it is there, with all headers."""
+        """Return the interface's byte counters, which include all headers."""
         counters = self.namespace.interface("-statistics", "link", "show", "dev", INTERFACE)["stats64"]
         return {"sent": counters["tx"]["bytes"], "received": counters["rx"]["bytes"]}
 
@@ -127,39 +124,39 @@ class Lan:
     hosts: list[Host] = field(default_factory=list)
 
     def host(self, name: str, switch: str) -> Host:
-        """A new machine with an address in 10.88.0.0/16 and no way out of it."""
-        made = Host(name, len(self.hosts) + 1, Namespace())
-        self.hosts.append(made)
-        made.namespace.ip("link set lo up")
-        self._add_card(made, switch)
-        return made
+        """Add a host with an address in 10.88.0.0/16 and no default route."""
+        host = Host(name, len(self.hosts) + 1, Namespace())
+        self.hosts.append(host)
+        host.namespace.ip("link set lo up")
+        self._add_interface(host, switch)
+        return host
 
-    def _add_card(self, host: Host, switch: str) -> None:
+    def _add_interface(self, host: Host, switch: str) -> None:
         self.core.ip(f"link add {host.port} type veth peer name {INTERFACE} netns {host.namespace.pid}")
         host.namespace.ip(
             f"address add {host.address}/16 dev {INTERFACE}",
-            # As the system would make one; but it would first look for a second whether another machine has it.
+            # Assign the link-local address by hand, to skip a second of duplicate address detection.
             f"link set {INTERFACE} addrgenmode none",
             f"address add fe80::{host.number}/64 dev {INTERFACE} nodad",
             f"link set {INTERFACE} up",
         )
         self.plug(host, switch)
 
-    def exchange_card(self, host: Host, switch: str) -> None:
-        """Its network card falls out and is plugged in again: to the system another one, with the same address."""
+    def replace_interface(self, host: Host, switch: str) -> None:
+        """Replace the host's interface with a new one that has the same address."""
         self.core.ip(f"link delete {host.port}")
-        self._add_card(host, switch)
+        self._add_interface(host, switch)
 
     def plug(self, host: Host, switch: str) -> None:
-        """Put its cable into this switch, wherever it was before."""
+        """Move the host to this switch."""
         if switch not in self.switches:
-            # Without snooping a switch is a cable with many ends; this one asks nobody who wants to hear multicast.
+            # Without IGMP snooping, the bridge floods multicast to every port.
             self.core.ip(f"link add {switch} type bridge mcast_snooping 0 stp_state 0", f"link set {switch} up")
             self.switches.add(switch)
         self.core.ip(f"link set {host.port} master {switch} up")
 
     def cut(self, host: Host) -> None:
-        """Pull its cable out: no carrier on either end."""
+        """Unplug the host: both ends lose carrier."""
         self.core.ip(f"link set {host.port} down")
 
     def isolate(self, host: Host) -> None:
@@ -173,8 +170,8 @@ class Lan:
         command = f"tc qdisc add dev {host.port} root tbf rate {kbit_s}kbit burst 3000 limit 16000"
         subprocess.run([*self.core.inside, *command.split()], check=True, timeout=PATIENCE_S)
 
-    def deafen(self, host: Host) -> None:
-        """No multicast reaches it any more; it is heard as before. Some access points do this to sleeping radios."""
+    def block_multicast(self, host: Host) -> None:
+        """Drop multicast towards the host only, as some access points do for sleeping clients."""
         self.core.ip(f"link set {host.port} type bridge_slave mcast_flood off")
 
     def close(self) -> None:
@@ -184,16 +181,16 @@ class Lan:
 
 @contextmanager
 def lan() -> Iterator[Lan]:
-    """A place for switches and hosts; what runs in it is the caller's to end first."""
-    made = Lan(Namespace())
+    """Yield an empty LAN. The caller must stop its programs before leaving the block."""
+    network = Lan(Namespace())
     try:
-        yield made
+        yield network
     finally:
-        made.close()
+        network.close()
 
 
-def lacking() -> str:
-    """What this machine lacks for a local network of namespaces; nothing if it has all."""
+def unavailable_reason() -> str:
+    """Return why this machine cannot create a LAN, or an empty string if it can."""
     missing = [program for program in NEEDED if shutil.which(program) is None]
     if missing:
         return f"this machine has no {' and no '.join(missing)} (.ci/run names the packages)"

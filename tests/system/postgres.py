@@ -31,7 +31,7 @@ DATABASE: Final = "shop"
 
 
 class Server:
-    """It refuses to run as root, so then it belongs to another user."""
+    """A PostgreSQL cluster. Under root it runs as `nobody`, because PostgreSQL refuses root."""
 
     def __init__(self, directory: Path, primary: Server | None = None) -> None:
         self._directory = directory
@@ -56,12 +56,12 @@ class Server:
         return f"postgresql://{user}@/{database}?host={self._directory}"
 
     def start(self) -> None:
-        """Returns once it answers."""
+        """Start the server, and wait until it accepts connections."""
         options = ("--log", str(self._directory / "log"), "--options", f"-k {self._directory}")
         self._run("pg_ctl", "start", "--wait", "--silent", *options)
 
     def stop(self) -> None:
-        """As if the power had failed."""
+        """Stop the server without a checkpoint, as in a crash."""
         if (self._data / "postmaster.pid").exists():
             self._run("pg_ctl", "stop", "--wait", "--silent", "--mode", "immediate")
 
@@ -95,12 +95,12 @@ class Server:
     def count_taps(self) -> int:
         """Count the rows of `tapmesh_tap`: 0 if the table does not exist."""
         try:
-            return int(self.does("SELECT count(*) FROM tapmesh_tap")[0][0])
+            return int(self.execute("SELECT count(*) FROM tapmesh_tap")[0][0])
         except psycopg.errors.UndefinedTable:
             return 0
 
-    def does(self, *statements: str, database: str = DATABASE) -> Sequence[tuple[Any, ...]]:
-        """Run these as the owner; returns the rows of the last one."""
+    def execute(self, *statements: str, database: str = DATABASE) -> Sequence[tuple[Any, ...]]:
+        """Execute statements as the owner, and return the rows of the last."""
         with psycopg.connect(self.address(database=database), autocommit=True) as connection:
             for statement in statements:
                 cursor = connection.execute(statement.encode())
@@ -130,8 +130,8 @@ class Replica(Server):
 
     def lag(self) -> None:
         """Catch up with everything committed so far, then stop replicating."""
-        ((position,),) = self._primary.does("SELECT pg_current_wal_flush_lsn()")
-        wait_until(lambda: self.does(f"SELECT pg_last_wal_receive_lsn() >= '{position}'") == [(True,)])
+        ((position,),) = self._primary.execute("SELECT pg_current_wal_flush_lsn()")
+        wait_until(lambda: self.execute(f"SELECT pg_last_wal_receive_lsn() >= '{position}'") == [(True,)])
         self.stop()
 
     def fail_over(self) -> None:
@@ -146,7 +146,7 @@ class Replica(Server):
 
 @contextmanager
 def postgres(require_program: Callable[[str], str]) -> Iterator[Server]:
-    """A server that runs, with an empty database; gone at the end."""
+    """Yield a temporary running server with an empty database."""
     require_program("pg_lsclusters")
     # Not below pytest's directory, which only root may look into.
     directory = Path(tempfile.mkdtemp(prefix="tapmesh-postgres-"))
@@ -154,7 +154,7 @@ def postgres(require_program: Callable[[str], str]) -> Iterator[Server]:
         server = Server(directory)
         server.start()
         try:
-            server.does(f"CREATE DATABASE {DATABASE}", database="postgres")
+            server.execute(f"CREATE DATABASE {DATABASE}", database="postgres")
             yield server
         finally:
             server.stop()

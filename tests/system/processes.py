@@ -1,7 +1,4 @@
-"""The mesh's own commands as processes on this machine alone: what the tests of this folder start and look at.
-
-Everything listens, dials and announces on 127.0.0.1 only.
-"""
+"""Start and observe nodes and couriers. They listen, dial and announce on 127.0.0.1 only."""
 
 from __future__ import annotations
 
@@ -18,19 +15,17 @@ from mesh.entries.tap_body import AbortBody
 from mesh.shell.devices.device import open_device
 from mesh.testing.virtual import authority as issued
 from tests.factory import Venue
-from tests.programs import Line, Program, run
+from tests.programs import Line, Program, run_ok
+from tests.system.commands import COURIER, LOG, NODE
 
 LOOPBACK: Final = ("--interface", "127.0.0.1")
-NODE: Final = "mesh.commands.node:node"
-COURIER: Final = "mesh.courier.cli:courier"
-LOG: Final = "mesh.commands.log:log"
 APPENDER: Final = "tests.system.appender:appender"
-_NOBODY_ELSES: Final = secrets.token_hex(8)
+_WORKER_TOKEN: Final = secrets.token_hex(8)
 
 
 def own_venue() -> Venue:
-    """The venue of this worker of pytest: devices of all of them, and of other runs, meet on the one loopback."""
-    return Venue(f"{_NOBODY_ELSES}: no other run's neighbours")
+    """Return a venue unique to this pytest worker, since all workers and test runs share the loopback interface."""
+    return Venue(f"{_WORKER_TOKEN}: no other run's neighbours")
 
 
 class Enrolled:
@@ -41,7 +36,7 @@ class Enrolled:
         self.directory = self.device.write_directory(directory / name.replace(" ", "-"))
 
     def append(self, *entries: tuple[Kind, bytes]) -> None:
-        """Sign these entries in its money lane, as a program of the device would; one log, with a genesis."""
+        """Append entries to a new log in the money lane."""
 
         async def work() -> None:
             async with open_device(self.directory) as device:
@@ -60,39 +55,35 @@ class Enrolled:
         return Program(APPENDER, "--dir", self.directory, "--zone", zone, "--json", *LOOPBACK, *options)
 
     def logs(self) -> dict[str, list[str]]:
-        """Every log that is in its stores, as `tapmesh log` shows it: id to signed bytes, in order."""
+        """Return each stored log's entries in hexadecimal, by log id."""
         listed = [json.loads(line) for line in _lines("ls", "--dir", str(self.directory), "--json")]
         return {log["log"]: _lines("show", log["log"], "--dir", str(self.directory), "--raw") for log in listed}
 
 
 def aborts(count: int) -> list[tuple[Kind, bytes]]:
-    """Entries that need nothing before them: aborts of taps that never were."""
+    """Return filler entries without dependencies: aborts of nonexistent taps."""
     return [(Kind.ABORT, AbortBody(index.to_bytes(16, "big"), bytes(32)).encode()) for index in range(count)]
 
 
 def status(program: Program) -> Line:
-    """What the program says about itself now."""
-    program.type("status")
-    return program.until("status")
+    return program.request("status", "status")
 
 
-def until_held(program: Program, entries: int) -> Line:
-    """Wait until a program says that it holds this many entries."""
+def until_stored(program: Program, entries: int) -> Line:
+    """Wait until the program stores exactly this many entries."""
     while True:
         line = program.until("held")
         if line["entries"] == entries:
             return line
 
 
-def until_met(program: Program, *peers: str) -> None:
-    """Wait until a program has met all of these."""
+def until_linked(program: Program, *peers: str) -> None:
     missing = set(peers) - {line["peer"] for line in program.seen if line["event"] == "met"}
     while missing:
         missing.discard(program.until("met")["peer"])
 
 
-def until_in_step(program: Program, peer: str) -> Line:
-    """Wait until a program says that it and this peer hold the same."""
+def until_in_sync(program: Program, peer: str) -> Line:
     while True:
         line = program.until("in_step")
         if line["peer"] == peer:
@@ -100,7 +91,7 @@ def until_in_step(program: Program, peer: str) -> Line:
 
 
 def until_note(program: Program, *words: str) -> str:
-    """Wait for a note to people in which these words are."""
+    """Wait for a `note` event that contains all of these phrases."""
     while True:
         text: str = program.until("note")["text"]
         if all(word in text for word in words):
@@ -108,13 +99,11 @@ def until_note(program: Program, *words: str) -> str:
 
 
 def stop(programs: Sequence[Program]) -> None:
-    """Ask programs to end, as an operator does, and expect that they do so without complaint."""
+    """Send SIGTERM, and assert clean exits."""
     for program in programs:
         program.process.terminate()
     assert [program.wait() for program in programs] == [0] * len(programs)
 
 
 def _lines(*arguments: str) -> list[str]:
-    done = run(LOG, *arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.splitlines()
+    return run_ok(LOG, *arguments).splitlines()

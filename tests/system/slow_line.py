@@ -1,4 +1,4 @@
-"""A gateway's uplink at its worst."""
+"""A rate-limiting TCP proxy that models a slow uplink."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from typing import Final
 
 import trio
 
-HERE: Final = "127.0.0.1"
+from tests.system.deployment import HOST
+
 UPLINK_BYTES_S: Final = 125_000
 """1 Mbit/s."""
 
 
 @contextmanager
 def slow_line(service: int) -> Iterator[int]:
-    """A port from which whatever is said reaches the service at 1 Mbit/s."""
+    """Yield a port that forwards to the port `service` at 1 Mbit/s."""
 
     async def pump(source: trio.SocketStream, sink: trio.SocketStream, rate: float) -> None:
         async for data in source:
@@ -26,7 +27,7 @@ def slow_line(service: int) -> Iterator[int]:
 
     async def through(gateway: trio.SocketStream) -> None:
         with suppress(OSError):
-            async with await trio.open_tcp_stream(HERE, service) as upstream:
+            async with await trio.open_tcp_stream(HOST, service) as upstream:
                 with suppress(trio.BrokenResourceError, trio.ClosedResourceError, BaseExceptionGroup):
                     async with trio.open_nursery() as nursery:
                         nursery.start_soon(pump, gateway, upstream, UPLINK_BYTES_S)
@@ -35,7 +36,7 @@ def slow_line(service: int) -> Iterator[int]:
 
     async def serve() -> None:
         async with trio.open_nursery() as nursery:
-            (listener,) = await nursery.start(partial(trio.serve_tcp, host=HERE), through, 0)
+            (listener,) = await nursery.start(partial(trio.serve_tcp, host=HOST), through, 0)
             port.append(listener.socket.getsockname()[1])
             token.append(trio.lowlevel.current_trio_token())
             scope.append(nursery.cancel_scope)

@@ -1,4 +1,4 @@
-"""The files of deploy/access-point, started: a phone from the next zone has an address at once, and the truth."""
+"""The DHCP, DNS and hostapd configuration in deploy/access-point, run with the real daemons."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ print(json.dumps({name: ask(name) for name in sys.argv[2:]}))
 """
 
 
-def joined(phone: Host, script: Path) -> dict[str, str]:
-    """What a phone is given when it joins the Wi-Fi."""
+def request_lease(phone: Host, script: Path) -> dict[str, str]:
+    """Request a DHCP lease, and return its options."""
     script.write_text('#!/bin/sh\n[ "$1" = bound ] && printf \'%s|%s|%s\' "$ip" "$router" "$dns"\nexit 0\n')
     script.chmod(0o755)
     asking = [*phone.namespace.inside, "udhcpc", "-i", INTERFACE, "-f", "-q", "-n", "-s", str(script)]
@@ -53,7 +53,7 @@ def test_phone_gets_an_address_no_router_and_one_name(
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as serving:
         assert serving.stderr is not None
         next(line for line in serving.stderr if "DHCP, IP range 192.168.84.20" in line)
-        given = joined(phone, tmp_path / "given")
+        given = request_lease(phone, tmp_path / "given")
         assert given["ip"].startswith("192.168.84.") and not given["router"] and given["dns"] == ACCESS_POINT[0]
         phone.namespace.ip(f"address add {given['ip']}/24 dev {INTERFACE}")
         asking = [*phone.namespace.inside, "python3", "-c", RESOLVE, ACCESS_POINT[0], "carry.internal", "example.com"]
@@ -65,7 +65,7 @@ def test_phone_gets_an_address_no_router_and_one_name(
 
 
 def test_hostapd_understands_each_line(tmp_path: Path, require_program: Callable[[str], str]) -> None:
-    """There is no radio here to start: what it complains of is that, and no line of the file."""
+    """Without a radio hostapd fails, but it must not reject any line of the file."""
     done = subprocess.run(
         [require_program("hostapd"), str(FILES / "wlan0.conf")], capture_output=True, text=True, timeout=60, check=False
     )
@@ -73,7 +73,7 @@ def test_hostapd_understands_each_line(tmp_path: Path, require_program: Callable
     assert "invalid" not in (done.stdout + done.stderr).lower()
 
 
-def test_poster_has_the_name_that_the_access_points_have_whatever_is_in_it() -> None:
+def test_poster_shows_the_escaped_ssid() -> None:
     assert "Bars" in render_poster((FILES / "wlan0.conf").read_text("utf-8"))
     page = render_poster('ssid=Bar; "A" <b>\nwpa_passphrase=a:b\\c,d12\n')
     assert "Bar; &quot;A&quot; &lt;b&gt;" in page and "http://192.168.84.1" in page

@@ -7,8 +7,10 @@ from collections import Counter
 
 import pytest
 
-from tests.ondisk.event import LISTEN, TAPMESH, Event, wait_until
+from tests.ondisk.event import Event, wait_until
 from tests.programs import Program, run
+from tests.system.commands import TAPMESH
+from tests.system.deployment import LISTEN
 from tests.system.postgres import postgres
 from tests.system.processes import own_venue
 from tests.system.shop import PAGE, Bar, reserved_port, shop
@@ -63,7 +65,7 @@ def test_each_tap_takes_effect_once_through_dead_letters_a_kill_and_a_failover(t
         with gateway(bar, server.address()):
             wait_until(lambda: server.count_taps() == 8)
         replica.lag()
-        server.does("ALTER TABLE tapmesh_tap ADD CONSTRAINT no_voids CHECK (type <> 'void') NOT VALID")
+        server.execute("ALTER TABLE tapmesh_tap ADD CONSTRAINT no_voids CHECK (type <> 'void') NOT VALID")
         bar.sell(bands=1, sales=2)
         with gateway(bar, server.address()) as program:
             refused = program.until("refused")["tap"]
@@ -77,5 +79,5 @@ def test_each_tap_takes_effect_once_through_dead_letters_a_kill_and_a_failover(t
             program.until("rolled_back")
             while program.until("told")["remaining"]:
                 pass
-            assert (server.count_taps(), Counter(dict(server.does(SUMS)))) == (12, bar.expected)
+            assert (server.count_taps(), Counter(dict(server.execute(SUMS)))) == (12, bar.expected)
             assert event.report("gateway dead-letters", bar.directory) == []

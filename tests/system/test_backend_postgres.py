@@ -59,26 +59,26 @@ def test_each_tap_is_stored_once_after_a_server_crash_and_a_resend(server: Serve
         server.start()
         program.type("resend")
         assert until_delivered(program) >= 20 * 12
-        assert Counter(dict(server.does(SUMS))) == bar.expected
-        assert server.does("SELECT DISTINCT bar FROM tapmesh_tap") == [(BAR,)]
+        assert Counter(dict(server.execute(SUMS))) == bar.expected
+        assert server.execute("SELECT DISTINCT bar FROM tapmesh_tap") == [(BAR,)]
 
 
 @pytest.mark.full
 async def test_missing_privileges_error_quotes_the_documented_sql(server: Server) -> None:
-    server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    server.execute("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     table = PostgresBackend(PostgresAddress(server.address("taps")))
     answer = await tell(table, tap("a", 650))
     assert answer.kind is DeliveryStatus.MISCONFIGURED and backend.TABLE in answer.message
     *_, statements = re.findall(r"^```sql\n(.*?)^```", PAGE.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
     create, grant = statements.split(";\n", 1)
     assert create == backend.TABLE
-    server.does(create)
+    server.execute(create)
     answer = await tell(table, tap("a", 650))
     assert answer.kind is DeliveryStatus.MISCONFIGURED and "GRANT SELECT, INSERT, UPDATE" in answer.message
-    server.does(grant)
+    server.execute(grant)
     assert (await tell(table, tap("a", 650), tap("a", 0, 3), tap("a", 650, 2))).kind is DeliveryStatus.ACCEPTED
-    assert server.does("SELECT revision, amount FROM tapmesh_tap") == [(3, 0)]
-    server.does("ALTER TABLE tapmesh_tap ADD CHECK (amount < 1000)")
+    assert server.execute("SELECT revision, amount FROM tapmesh_tap") == [(3, 0)]
+    server.execute("ALTER TABLE tapmesh_tap ADD CHECK (amount < 1000)")
     assert (await tell(table, tap("b", 5000))).kind is DeliveryStatus.REFUSED
     await table.close()
 
@@ -87,7 +87,7 @@ async def test_missing_privileges_error_quotes_the_documented_sql(server: Server
 async def test_stalled_server_times_out(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     table = PostgresBackend(PostgresAddress(server.address()))
     assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
-    ((process,),) = server.does("SELECT pid FROM pg_stat_activity WHERE application_name = 'tapmesh'")
+    ((process,),) = server.execute("SELECT pid FROM pg_stat_activity WHERE application_name = 'tapmesh'")
     os.kill(process, signal.SIGSTOP)
     try:
         monkeypatch.setattr(backend, "BATCH_TIMEOUT_S", 0.0)

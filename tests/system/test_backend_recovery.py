@@ -26,7 +26,7 @@ SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'tapm
 @pytest.fixture(scope="module")
 def shared_server(require_program):
     with postgres(require_program) as server:
-        server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+        server.execute("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
         yield server
 
 
@@ -34,7 +34,7 @@ def shared_server(require_program):
 def server(shared_server):
     """The table of release 68aeeda. The role `taps` can write to it, and cannot create a cursor table."""
     grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
-    shared_server.does("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", backend.TABLE, grant)
+    shared_server.execute("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", backend.TABLE, grant)
     return shared_server
 
 
@@ -89,7 +89,7 @@ async def test_idle_gateway_resends_after_failover_behind_pgbouncer(server, tmp_
             await gate.deliver()
             assert (server.count_taps(), gate.noticed(BackendRolledBack)) == (5, [BackendRolledBack(resent)])
             await gate.deliver(6)
-            assert server.does("SELECT sum(amount) FROM tapmesh_tap") == [(21,)]
+            assert server.execute("SELECT sum(amount) FROM tapmesh_tap") == [(21,)]
 
 
 @pytest.mark.proves("C7")
@@ -112,15 +112,15 @@ async def test_gateway_that_refills_the_table_does_not_hide_the_loss_from_anothe
         await second.updater.post_runs([OfferedBatch(*run) for run in far_till.runs()])
         for gate in (first, second):
             await gate.deliver(1, 2)
-        server.does(loss)
+        server.execute(loss)
         for gate in (first, second, first, second):
             await gate.deliver()
-        assert server.does("SELECT amount FROM tapmesh_tap ORDER BY amount") == [(1,), (2,), (50,)]
+        assert server.execute("SELECT amount FROM tapmesh_tap ORDER BY amount") == [(1,), (2,), (50,)]
         assert len(first.noticed(BackendRolledBack)) == len(second.noticed(BackendRolledBack)) == 1
 
 
 async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(server, tmp_path, monkeypatch):
-    server.does("ALTER DATABASE shop SET synchronous_commit = off")
+    server.execute("ALTER DATABASE shop SET synchronous_commit = off")
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver(1, 2)
         await gate.top_up(3)
@@ -131,7 +131,7 @@ async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(s
         await gate.deliver()
         server.stop()
         server.start()
-        server.does("ALTER DATABASE shop RESET ALL")
+        server.execute("ALTER DATABASE shop RESET ALL")
         await gate.deliver()
         assert (
             gate.worker.delivered_count,
@@ -166,7 +166,7 @@ def on_13(action):
     ids=["constraint", "row security", "trigger raises", "trigger bug", "session dies"],
 )
 async def test_bad_rows_become_dead_letters_while_the_rest_arrive(server, tmp_path, fault):
-    server.does(*fault)
+    server.execute(*fault)
     async with gateway(tmp_path / "a", server.address("taps")) as gate:
         await gate.deliver(13, 13, 13, 13, 1, 2)
         assert (server.count_taps(), len(await gate.worker.dead_letter_ids()), await gate.worker.undelivered()) == (
@@ -177,10 +177,10 @@ async def test_bad_rows_become_dead_letters_while_the_rest_arrive(server, tmp_pa
 
 
 async def test_dead_letter_delivered_late_survives_a_failover(server, tmp_path):
-    server.does(*on_13("RAISE 'unknown guest'"))
+    server.execute(*on_13("RAISE 'unknown guest'"))
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver(1, 13, 2)
-    server.does("DROP TRIGGER fail ON tapmesh_tap")
+    server.execute("DROP TRIGGER fail ON tapmesh_tap")
     with server.replica() as replica:
         replica.lag()
         async with gateway(tmp_path / "a", server.address()) as gate:
@@ -202,7 +202,7 @@ async def test_lock_is_an_outage_and_leaves_no_waiting_session(server, tmp_path,
             migration.execute(lock)
             for _ in range(6):
                 await gate.worker.run_round()
-            assert server.does(f"{SESSIONS} AND wait_event_type = 'Lock'") == [(0,)]
+            assert server.execute(f"{SESSIONS} AND wait_event_type = 'Lock'") == [(0,)]
             assert "lock timeout" in gate.worker.last_error and await gate.worker.dead_letter_ids() == []
         await gate.deliver()
         assert server.count_taps() == 3
@@ -210,7 +210,7 @@ async def test_lock_is_an_outage_and_leaves_no_waiting_session(server, tmp_path,
 
 async def test_slow_trigger_is_cancelled_by_the_server(server, tmp_path, monkeypatch):
     monkeypatch.setattr(backend, "STATEMENT_MS", 200)
-    server.does(*on_13("PERFORM pg_sleep(3600)"))
+    server.execute(*on_13("PERFORM pg_sleep(3600)"))
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver(13, 1)
-        assert (server.count_taps(), server.does(f"{SESSIONS} AND wait_event = 'PgSleep'")) == (1, [(0,)])
+        assert (server.count_taps(), server.execute(f"{SESSIONS} AND wait_event = 'PgSleep'")) == (1, [(0,)])

@@ -11,18 +11,15 @@ import pytest
 
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.secret import SECRET_FILE
-from tests.programs import Program, run
-from tests.system import test_nfc_reader as nfc
-from tests.system.processes import LOOPBACK, own_venue, until_in_step
+from tests.programs import Program, run, run_ok, unwrap
+from tests.system.commands import GATEWAY, NODE, SETTLEMENT, STATUS
+from tests.system.deployment import Reader, enrol, ledger_report
+from tests.system.processes import LOOPBACK, own_venue, until_in_sync
 from tests.system.shop import BAR, Bar, Shop, reserved_port, shop
-from tests.system.test_nfc_reader import VENUE, band, outcome, venue
+from tests.system.test_nfc_reader import band, outcome, venue
 from tests.system.test_nfc_reader import bar as reader_bar
 
 __all__ = ["band", "reader_bar", "venue"]
-
-GATEWAY = "gateway.cli:gateway"
-SETTLEMENT = "gateway.settlement.cli:settlement"
-STATUS = "mesh.commands.status:status"
 
 
 @pytest.fixture
@@ -33,9 +30,7 @@ def seller(tmp_path: Path) -> Bar:
 
 
 def secret_of(device: Path) -> str:
-    shown = run(GATEWAY, "secret", "--dir", device)
-    assert shown.returncode == 0, shown.stderr
-    return shown.stdout.strip()
+    return run_ok(GATEWAY, "secret", "--dir", device).strip()
 
 
 def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
@@ -89,10 +84,8 @@ def test_backend_outage_is_reported_by_name_and_blocks_no_other(seller: Bar, tmp
         with gateway(seller, service, nobody, backend.address) as program:
             until_has(program, backend, seller.expected)
             shown = run(STATUS, seller.directory)
-            program.type("status")
-            status = program.until("status")
-            program.type("quit")
-            assert program.wait() == 0
+            status = program.request("status", "status")
+            program.quit()
             assert "hunter2" not in json.dumps(program.seen)
         named = {one["upstream"]: (one["reached"], one["remaining"] > 0) for one in status["upstreams"]}
         assert named == {
@@ -129,7 +122,7 @@ def test_two_devices_deliver_to_one_backend_and_one_fails(tmp_path: Path) -> Non
                     backend.kill()
                     backend.open()
                 if not any(line["event"] == "in_step" for line in second.seen):
-                    until_in_step(second, "dies")
+                    until_in_sync(second, "dies")
                 first.kill()
                 until_has(second, backend, dies.expected + stays.expected)
 
@@ -142,11 +135,9 @@ def test_unwritable_local_ledger_is_not_fatal_and_a_damaged_one_is_recreated(sel
         backend.open()
         with gateway(seller, backend.address) as program:
             assert "failed and will be reopened" in program.until("unreachable")["text"]
-            program.type("status")
-            status = program.until("status")
+            status = program.request("status", "status")
             assert status["reached"] is False and status["remaining"] >= 4
-            program.type("quit")
-            assert program.wait() == 0
+            program.quit()
         books.rmdir()
         books.write_bytes(b"this is no database" * 1000)
         with gateway(seller, backend.address) as program:
@@ -156,18 +147,16 @@ def test_unwritable_local_ledger_is_not_fatal_and_a_damaged_one_is_recreated(sel
 @pytest.mark.proves("S1.13", "S2.5")
 @pytest.mark.full
 def test_reader_with_an_upstream_settles_its_offline_sales(
-    venue: Path, reader_bar: nfc.Bar, band: Path, tmp_path: Path
+    venue: Path, reader_bar: Reader, band: Path, tmp_path: Path
 ) -> None:
-    office = tmp_path / "settlement"
-    enrolled = run(VENUE, "enrol", "Settlement", "--role", "settlement", "--venue", venue, "--device", office)
-    assert enrolled.returncode == 0, enrolled.stderr
+    office = enrol(venue, "Settlement", "settlement", directory=tmp_path / "settlement")
     with shop(tmp_path, secret_of(reader_bar.directory)) as backend:
         with reserved_port() as port:
-            reader = reader_bar.reader("--upstream", f"https://127.0.0.1:{port}", "--upstream", backend.address)
+            reader = reader_bar.start("--upstream", f"https://127.0.0.1:{port}", "--upstream", backend.address)
             reader.type("topup 20.00")
-            reader_bar.wristband(band)
+            reader_bar.present(band)
             assert outcome(reader)["event"] == "green"
-            reader_bar.held_again(reader, band)
+            reader_bar.present_again(band)
             reader.type("sale 6.50")
             assert outcome(reader)["event"] == "green"
         # The phone with the hotspot comes by.
@@ -176,12 +165,11 @@ def test_reader_with_an_upstream_settles_its_offline_sales(
             while reader.until("forwarded")["remaining"]:
                 pass
         until_has(reader, backend, Counter(cash=2000, sales=650))
-    shown = run(SETTLEMENT, "show", "--dir", office, "--json")
-    assert json.loads(shown.stdout)["sales_minor"] == 650
+    assert ledger_report(office)["sales_minor"] == 650
 
 
 def test_invalid_upstream_prevents_reader_startup(seller: Bar) -> None:
-    done = run("mesh.commands.node:node", "run", "--dir", seller.directory, *LOOPBACK, "--upstream", "shop.example")
+    done = run(NODE, "run", "--dir", seller.directory, *LOOPBACK, "--upstream", "shop.example")
     assert done.returncode == 2
-    assert "is not a supported upstream" in " ".join(done.stderr.split())
+    assert "is not a supported upstream" in unwrap(done.stderr)
     assert "READY" not in done.stdout

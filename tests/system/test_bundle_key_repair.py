@@ -5,7 +5,7 @@ import trio
 
 from tests.couriers import Office, Place
 from tests.programs import Program, run
-from tests.system.bars import READER, VENUE
+from tests.system.commands import READER, VENUE
 
 
 @pytest.mark.full

@@ -1,4 +1,4 @@
-"""The life of a wristband at a real reader: taken back, refunded, paid out, lost and replaced; by what staff types."""
+"""A wristband's life cycle at a real reader: void, refund, reissue and payout."""
 
 from __future__ import annotations
 
@@ -9,46 +9,42 @@ from typing import Any
 import pytest
 
 from tests.programs import Line, Program, run
-from tests.system.test_nfc_reader import Bar, band, bar, outcome, venue
-from tests.system.wristbands import until_gone
+from tests.system.commands import STATUS
+from tests.system.deployment import Reader
+from tests.system.test_nfc_reader import band, bar, outcome, venue
 
 __all__ = ["band", "bar", "venue"]
 
 
-def done(reader: Program, typed: str) -> Line:
+def pay(reader: Program, typed: str) -> Line:
     reader.type(typed)
     line = outcome(reader)
     assert line["event"] == "green", line
     return line
 
 
-def held_again(bar: Bar, reader: Program, band: Path) -> Program:
-    """A wristband that has paid leaves the reader once before it pays again."""
-    bar.running[-1].kill()
-    until_gone(reader)
-    held = bar.wristband(band)
+def present_for_balance(bar: Reader, reader: Program, band: Path) -> Program:
+    """Present the wristband again, and wait for its balance."""
+    wristband = bar.present_again(band)
     reader.until("balance")
-    return held
+    return wristband
 
 
 @pytest.mark.proves("S1.20", "S2.16")
 @pytest.mark.full
-def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Bar, band: Path, tmp_path: Path) -> None:
-    reader = bar.reader()
-    bar.wristband(band)
-    done(reader, "topup 20.00")
-    held_again(bar, reader, band)
-    done(reader, "sale 6.50")
-    assert done(reader, "void")["balance_minor"] == 2000, "it is for this wristband only, so that it may stay"
-    reader.type("cancel-last")
-    assert reader.until("amber")["notice"] == "nothing_to_void"
-    held_again(bar, reader, band)
-    done(reader, "sale 4.00")
-    held_again(bar, reader, band)
-    assert done(reader, "refund 1.50")["balance_minor"] == 1750
-    bar.running[-1].kill()
-    until_gone(reader)
-    first = bar.wristband(band)
+def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Reader, band: Path, tmp_path: Path) -> None:
+    reader = bar.start()
+    bar.present(band)
+    pay(reader, "topup 20.00")
+    present_for_balance(bar, reader, band)
+    pay(reader, "sale 6.50")
+    assert pay(reader, "void")["balance_minor"] == 2000, "it is for this wristband only, so that it may stay"
+    assert reader.request("cancel-last", "amber")["notice"] == "nothing_to_void"
+    present_for_balance(bar, reader, band)
+    pay(reader, "sale 4.00")
+    present_for_balance(bar, reader, band)
+    assert pay(reader, "refund 1.50")["balance_minor"] == 1750
+    first = bar.present_again(band)
     seen = reader.until("balance")
     assert [(line["operation"], line["change_minor"]) for line in seen["lines"]] == [
         ("refund", 150),
@@ -58,55 +54,50 @@ def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Bar, band
         ("top_up", 2000),
     ]
     first.kill()
-    reader.type(f"reissue {seen['wristband']}")
-    assert reader.until("amber")["amount_minor"] == 1750
-    bar.wristband(tmp_path / "new band")
+    assert reader.request(f"reissue {seen['wristband']}", "amber")["amount_minor"] == 1750
+    bar.present(tmp_path / "new band")
     assert outcome(reader)["balance_minor"] == 1750
-    second = held_again(bar, reader, tmp_path / "new band")
-    paid = done(reader, "payout")
+    second = present_for_balance(bar, reader, tmp_path / "new band")
+    paid = pay(reader, "payout")
     assert (paid["amount_minor"], paid["balance_minor"]) == (1750, 0)
     second.kill()
-    bar.wristband(band)
+    bar.present(band)
     assert reader.until("objection")["reason"] == "replaced"
 
 
 @pytest.mark.full
-def test_mistakes_are_named_and_change_nothing(bar: Bar, band: Path) -> None:
-    reader = bar.reader()
-    for typed, said in (
+def test_mistakes_are_named_and_change_nothing(bar: Reader, band: Path) -> None:
+    reader = bar.start()
+    for typed, message in (
         ("reissue 0000-0000", "no wristband 0000-0000 is known here"),
         ("reissue 12", "is no wristband's number"),
         ("correct", "hold the wristband to this till first"),
         ("payout 5", "there are sale 6.50, cancel, void and help"),
     ):
         reader.type(typed)
-        assert said in str(reader.until("refused")["reason"])
-    bar.wristband(band)
+        assert message in str(reader.until("refused")["reason"])
+    bar.present(band)
     reader.type("payout")
     assert outcome(reader)["reason"] == "no_balance_yet"
 
 
-def stopped(bar: Bar) -> dict[str, Any]:
-    """What its files say of readers that stopped."""
-    looked = run("mesh.commands.status:status", bar.directory, "--json")
-    found: dict[str, Any] = json.loads(looked.stdout)["stopped"]
-    return found
+def stopped(bar: Reader) -> dict[str, Any]:
+    """Return the `stopped` section of the device's status."""
+    looked = run(STATUS, bar.directory, "--json")
+    return json.loads(looked.stdout)["stopped"]
 
 
 @pytest.mark.parametrize("ends", ["quit", "signal"])
 @pytest.mark.full
-def test_an_order_whose_wristband_never_came_back_is_listed(bar: Bar, band: Path, ends: str) -> None:
-    reader = bar.reader()
-    whole = bar.wristband(band)
-    done(reader, "topup 20.00")
-    whole.kill()
-    until_gone(reader)
-    bar.wristband(band, "--tear-after", "50")
+def test_an_order_whose_wristband_never_came_back_is_listed(bar: Reader, band: Path, ends: str) -> None:
+    reader = bar.start()
+    bar.present(band)
+    pay(reader, "topup 20.00")
+    bar.present_again(band, "--tear-after", "50")
     reader.type("sale 6.50")
     while reader.until("amber")["notice"] != "hold_again":
         pass
-    reader.type("status")
-    assert reader.until("unfinished")["amount_minor"] == 650
+    assert reader.request("status", "unfinished")["amount_minor"] == 650
     if ends == "quit":
         reader.type("quit")
     else:
@@ -115,9 +106,9 @@ def test_an_order_whose_wristband_never_came_back_is_listed(bar: Bar, band: Path
     left = stopped(bar)
     assert (left["readers"], left["unfinished"]) == (1, 1)
     assert (left["named"][0]["operation"], left["named"][0]["amount"]) == ("sale", "EUR 6.50")
-    assert "unfinished at Bar" in run("mesh.commands.status:status", bar.directory).stdout
-    again = bar.reader()
+    assert "unfinished at Bar" in run(STATUS, bar.directory).stdout
+    again = bar.start()
     again.type("sale 1.00")
-    bar.wristband(band)
+    bar.present(band)
     again.until("green", "red", "amber")
     again.kill()

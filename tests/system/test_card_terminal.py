@@ -1,4 +1,4 @@
-"""A till and the simulated card terminal, two programs on one machine: the money is taken once, or staff is asked."""
+"""The card terminal client against the simulator: a card is charged once, or the outcome is reported as unknown."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from mesh.shell.net.network import Endpoint
 from reader.bank_cards import terminal as card_terminal
 from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalResponse
 from tests.programs import Program
+from tests.system.commands import CARD_TERMINAL
 
 EUR = currency_of("EUR")
 
@@ -21,18 +22,15 @@ class Terminal(Program):
     """The simulator on a port of its own."""
 
     def __init__(self) -> None:
-        super().__init__("reader.simulated_terminal:simulated_terminal", "--port", "0", "--json")
+        super().__init__(CARD_TERMINAL, "--port", "0", "--json")
         self.address = Endpoint("127.0.0.1", self.until("listening")["port"])
 
-    def does(self, behaviour: str) -> None:
-        self.type(behaviour)
-        assert self.until("does")["behaviour"] == behaviour
+    def set_behaviour(self, behaviour: str) -> None:
+        assert self.request(behaviour, "does")["behaviour"] == behaviour
 
     def taken(self) -> list[int]:
-        """Cents, as the terminal counts them."""
-        self.type("taken")
-        amounts: list[int] = self.until("taken")["amounts_minor"]
-        return amounts
+        """Return the amounts charged, in minor units."""
+        return self.request("taken", "taken")["amounts_minor"]
 
 
 @pytest.fixture
@@ -41,53 +39,53 @@ def terminal() -> Iterator[Terminal]:
         yield started
 
 
-async def take(terminal: Terminal, amount_minor: int = 650, *, is_refund: bool = False) -> TerminalResponse:
+async def charge(terminal: Terminal, amount_minor: int = 650, *, is_refund: bool = False) -> TerminalResponse:
     return await CardTerminal(terminal.address).charge(amount_minor, EUR, is_refund=is_refund)
 
 
-async def test_card_pays_and_gets_money_back(terminal: Terminal) -> None:
-    assert await take(terminal) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
-    assert (await take(terminal, 200, is_refund=True)).outcome is TerminalOutcome.PAID
+async def test_card_payment_and_refund(terminal: Terminal) -> None:
+    assert await charge(terminal) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
+    assert (await charge(terminal, 200, is_refund=True)).outcome is TerminalOutcome.PAID
     assert terminal.taken() == [650, -200]
 
 
 async def test_card_that_is_refused_is_not_charged(terminal: Terminal) -> None:
-    terminal.does("declines")
-    assert await take(terminal) == TerminalResponse(TerminalOutcome.DECLINED, reason="the card was refused")
+    terminal.set_behaviour("declines")
+    assert await charge(terminal) == TerminalResponse(TerminalOutcome.DECLINED, reason="the card was refused")
     assert terminal.taken() == []
 
 
 async def test_guest_who_takes_long_pays(terminal: Terminal) -> None:
-    terminal.does("late 0.7")
-    assert (await take(terminal)).outcome is TerminalOutcome.PAID
+    terminal.set_behaviour("late 0.7")
+    assert (await charge(terminal)).outcome is TerminalOutcome.PAID
     assert terminal.taken() == [650]
 
 
 async def test_terminal_that_takes_the_money_and_hangs_up_is_asked_once(terminal: Terminal) -> None:
-    terminal.does("drops")
-    answer = await take(terminal)
-    assert answer.outcome is TerminalOutcome.UNKNOWN and answer.reason.endswith("what does the terminal show?")
+    terminal.set_behaviour("drops")
+    response = await charge(terminal)
+    assert response.outcome is TerminalOutcome.UNKNOWN and response.reason.endswith("what does the terminal show?")
     assert terminal.taken() == [650]
 
 
-async def test_answer_that_nobody_can_read_leaves_the_payment_unknown(terminal: Terminal) -> None:
-    terminal.does("garbage")
-    assert (await take(terminal)).outcome is TerminalOutcome.UNKNOWN
+async def test_malformed_response_leaves_the_payment_unknown(terminal: Terminal) -> None:
+    terminal.set_behaviour("garbage")
+    assert (await charge(terminal)).outcome is TerminalOutcome.UNKNOWN
 
 
 async def test_silent_terminal_leaves_the_payment_unknown(terminal: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(card_terminal, "CARD_TERMINAL_ANSWER_S_MAX", 0.1)
-    terminal.does("silent")
-    assert (await take(terminal)).outcome is TerminalOutcome.UNKNOWN
+    terminal.set_behaviour("silent")
+    assert (await charge(terminal)).outcome is TerminalOutcome.UNKNOWN
     assert terminal.until("asked")["amount_minor"] == 650
 
 
 async def test_terminal_that_loses_its_power_after_it_was_asked_leaves_the_payment_unknown(terminal: Terminal) -> None:
-    terminal.does("silent")
+    terminal.set_behaviour("silent")
     answers = []
 
     async def pay() -> None:
-        answers.append(await take(terminal))
+        answers.append(await charge(terminal))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pay)
@@ -107,12 +105,12 @@ async def test_terminal_that_is_off_charged_nobody() -> None:
 
 
 @pytest.mark.parametrize(("code", "why"), [("JPY", "two decimals"), ("KWD", "two decimals"), ("QQQ", "do not know")])
-async def test_currency_that_would_come_out_wrong_is_never_asked_for(terminal: Terminal, code: str, why: str) -> None:
-    answer = await CardTerminal(terminal.address).charge(650, currency_of(code))
-    assert answer.outcome is TerminalOutcome.DECLINED and why in answer.reason
+async def test_unsupported_currency_is_declined_without_a_request(terminal: Terminal, code: str, why: str) -> None:
+    response = await CardTerminal(terminal.address).charge(650, currency_of(code))
+    assert response.outcome is TerminalOutcome.DECLINED and why in response.reason
     assert terminal.taken() == []
 
 
-async def test_till_with_an_impossible_number_asks_for_nothing(terminal: Terminal) -> None:
+async def test_invalid_till_number_is_declined_without_a_request(terminal: Terminal) -> None:
     assert (await CardTerminal(terminal.address, till=100).charge(650, EUR)).outcome is TerminalOutcome.DECLINED
     assert terminal.taken() == []

@@ -2,87 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
-from tests.programs import Line, Program, free_udp_port, run
-from tests.system.wristbands import until_gone
-
-VENUE = "mesh.commands.venue:venue"
-ALONE = ("--no-mdns", "--listen", "127.0.0.1:0", "--zone", "north", "--json")
-
-
-@dataclass
-class Night:
-    """One bar that is also a till, one gateway, one settlement service; a wristband may spend 5.00 unheard of."""
-
-    directory: Path
-    stack: ExitStack
-    nfc_port: int = field(default_factory=free_udp_port)
-
-    def make(self) -> None:
-        self._done("init", self.directory / "event", "--name", "Test", "--zone", "north", "--per-tap-cap", "50")
-        self._done("limits", "--venue", self.directory / "event", "--ceiling", "5")
-        for name, *roles in (("bar", "reader", "till"), ("gateway", "gateway"), ("settlement", "settlement")):
-            granted = [part for role in roles for part in ("--role", role)]
-            where = ("--venue", self.directory / "event", "--device", self.directory / name)
-            self._done("enrol", name, *granted, *where)
-        # What was enrolled after a device is in a starter, as before doors.
-        starter = self.directory / "starter"
-        self._done("starter", "--venue", self.directory / "event", "--out", starter)
-        for name in ("bar", "gateway"):
-            loaded = run("mesh.commands.device:device", "load", starter, "--dir", self.directory / name)
-            assert loaded.returncode == 0, loaded.stderr
-
-    def settlement(self) -> Program:
-        where = ("--dir", self.directory / "settlement", "--listen", "127.0.0.1:0", "--json")
-        return self._start("gateway.settlement.cli:settlement", *where)
-
-    def gateway(self, settlement: Program) -> Program:
-        upstream = ready(settlement)["address"]
-        return self._start("gateway.cli:gateway", "--dir", self.directory / "gateway", "--upstream", upstream, *ALONE)
-
-    def bar(self, *peers: Program) -> Program:
-        peering = [part for peer in peers for part in ("--peer", f"127.0.0.1:{ready(peer)['port']}")]
-        device = f"udp:127.0.0.1:{self.nfc_port}"
-        return self._start("reader.cli:reader", "--dir", self.directory / "bar", "--device", device, *ALONE, *peering)
-
-    def wristband(self) -> Program:
-        image = ("--port", str(self.nfc_port), "--image", self.directory / "band", "--json")
-        return self._start("reader.cli_wristband:wristband", *image)
-
-    def held_again(self, bar: Program, band: Program) -> Program:
-        """A wristband that has paid leaves the reader once before it pays again."""
-        band.kill()
-        until_gone(bar)
-        return self.wristband()
-
-    def _start(self, command: str, *arguments: str | Path) -> Program:
-        program = self.stack.enter_context(Program(command, "run", *arguments))
-        program.until("ready")
-        return program
-
-    @staticmethod
-    def _done(*arguments: str | Path) -> None:
-        done = run(VENUE, *arguments)
-        assert done.returncode == 0, done.stderr
+from tests.programs import Line, Program, run_ok
+from tests.system.commands import VENUE
+from tests.system.deployment import (
+    Reader,
+    create_office,
+    enrol,
+    load_bootstrap_bundle,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+)
 
 
 @pytest.fixture
-def night(tmp_path: Path) -> Iterator[Night]:
-    with ExitStack() as stack:
-        night = Night(tmp_path, stack)
-        night.make()
-        yield night
+def reader(tmp_path: Path, stack: ExitStack) -> Reader:
+    """A reader and till in a venue with an offline ceiling of 5.00."""
+    office = create_office(tmp_path / "event")
+    run_ok(VENUE, "limits", "--venue", office, "--ceiling", "5")
+    bar, gateway = enrol(office, "bar", "reader", "till"), enrol(office, "gateway", "gateway")
+    enrol(office, "settlement", "settlement")
+    load_bootstrap_bundle(office, bar, gateway)
+    return Reader(bar, stack)
 
 
-def ready(program: Program) -> Line:
-    """Where a program listens."""
-    return next(line for line in program.seen if line["event"] == "ready")
+def start_uplink(reader: Reader) -> Program:
+    """Start the venue's settlement service and gateway, and return the gateway."""
+    service = reader.stack.enter_context(start_settlement(reader.directory.with_name("settlement")))
+    return reader.stack.enter_context(start_gateway(reader.directory.with_name("gateway"), port_of(service)))
 
 
 def order(bar: Program, text: str) -> Line:
@@ -91,7 +44,7 @@ def order(bar: Program, text: str) -> Line:
 
 
 def outcome(bar: Program) -> Line:
-    """The next screen that ends an order, or that says something about a check."""
+    """Return the next event that ends an order or concerns an online check."""
     while True:
         line = bar.until("green", "red", "amber")
         if line["event"] != "amber" or line["notice"].startswith("check"):
@@ -100,25 +53,23 @@ def outcome(bar: Program) -> Line:
 
 @pytest.mark.proves("S1.7")
 @pytest.mark.full
-def test_past_the_ceiling_the_service_is_asked_and_its_answer_lets_the_order_through(night: Night) -> None:
-    settlement = night.settlement()
-    gateway = night.gateway(settlement)
-    bar = night.bar(gateway)
+def test_online_check_authorises_a_sale_over_the_ceiling(reader: Reader) -> None:
+    gateway = start_uplink(reader)
+    bar = reader.start(peer_option(gateway))
     bar.until("met")
-    band = night.wristband()
+    reader.present()
     assert order(bar, "topup 20.00")["event"] == "green"
-    band = night.held_again(bar, band)
+    reader.present_again()
     waiting = order(bar, "sale 6.50")
     assert (waiting["event"], waiting["notice"], waiting["amount_minor"]) == ("amber", "check_needed", 650)
     assert outcome(bar)["notice"] == "check_answered"
     green = outcome(bar)  # the wristband was left where it is
     assert (green["event"], green["balance_minor"], green["tap_id"]) == ("green", 1350, waiting["tap_id"])
-    if not any(line["event"] == "checks" for line in gateway.seen):
-        assert gateway.until("checks")["answers"] == 1
+    assert gateway.first("checks")["answers"] == 1
 
     gateway.kill()
     bar.until("parted")
-    night.held_again(bar, band)
+    reader.present_again()
     red = order(bar, "sale 6.50")
     assert (red["event"], red["reason"]) == ("red", "check_unanswered")
     assert "cannot be reached now" in red["staff"] and "Nothing was charged" in red["staff"]
@@ -126,17 +77,16 @@ def test_past_the_ceiling_the_service_is_asked_and_its_answer_lets_the_order_thr
 
 @pytest.mark.proves("S1.7")
 @pytest.mark.full
-def test_an_answer_that_came_while_the_reader_was_off_is_used_after_its_restart(night: Night) -> None:
-    bar = night.bar()
-    band = night.wristband()
+def test_an_answer_that_came_while_the_reader_was_off_is_used_after_its_restart(reader: Reader) -> None:
+    bar = reader.start()
+    reader.present()
     assert order(bar, "topup 20.00")["event"] == "green"
-    night.held_again(bar, band)
+    reader.present_again()
     assert order(bar, "sale 6.50")["reason"] == "check_unanswered"
     bar.kill()
-    gateway = night.gateway(night.settlement())
-    bar = night.bar(gateway)
-    while not any(line["event"] == "checks" for line in gateway.seen):
-        gateway.until("checks")
+    gateway = start_uplink(reader)
+    bar = reader.start(peer_option(gateway))
+    gateway.first("checks")
     line = order(bar, "sale 6.50")
     while line["event"] == "amber":
         line = outcome(bar)

@@ -1,10 +1,10 @@
-"""A reader whose disk takes no write, as a bar meets it: the page says closed, why, and opens again by itself."""
+"""A reader with an unwritable disk shows CLOSED and the reason, and starts again once it can write."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import pytest
 import trio
@@ -12,9 +12,8 @@ import trio
 from mesh.core.kinds import Role
 from tests.browser import Socket
 from tests.programs import Program, free_udp_port
+from tests.system.commands import READER
 from tests.system.processes import LOOPBACK, Enrolled, own_venue
-
-READER: Final = "reader.cli:reader"
 
 
 @pytest.mark.proves("S1.17")
@@ -24,23 +23,11 @@ def test_reader_that_starts_on_a_full_disk_says_on_its_page_that_it_is_closed(
 ) -> None:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     path = f"udp:127.0.0.1:{free_udp_port()}"
-    options = (
-        "run",
-        "--dir",
-        str(bar.directory),
-        "--device",
-        path,
-        "--json",
-        "--no-mdns",
-        "--zone",
-        "north",
-        *LOOPBACK,
-    )
+    options = ("run", "--dir", bar.directory, "--device", path, "--json", "--no-mdns", "--zone", "north", *LOOPBACK)
     with Program(READER, *options, "--screen", "0") as first:
         port = first.until("screen")["port"]
-        first.type("quit")
-        assert first.wait() == 0
-    # No file may grow: what a full disk is to a program.
+        first.quit()
+    # A file size limit simulates a full disk.
     full = (require_program("prlimit"), "--fsize=1", "--")
     with Program("tests.system.inside:enter", *full, READER, *options, "--screen", str(port)) as closed:
         place = closed.until("closed")

@@ -24,12 +24,12 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.probe import Prober, ProbeVerdict
 from mesh.shell.net.tls import client_context
 from tests.factory import Venue
-from tests.hostile.scene import Raw
+from tests.hostile.scene import RawLink
 from tests.programs import PATIENCE_S, Program
 from tests.released import RELEASES, unpack
-from tests.system.processes import NODE, Enrolled, own_venue, status, until_met
-
-HOST = "127.0.0.1"
+from tests.system.commands import NODE
+from tests.system.deployment import HOST
+from tests.system.processes import Enrolled, own_venue, status, until_linked
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ async def test_copy_that_dials_the_original_is_reported_on_both(bars, copy):
 async def test_copy_is_found_by_mdns_both_stopped_and_running(bars, copy):
     async with running(bars[0].directory, mdns=True) as one:
         check = await trio.to_thread.run_sync(lambda: peers_check(copy, name="duplicate"))
-        assert check.outcome is Severity.BAD
+        assert check.severity is Severity.BAD
         assert not duplicates(one)
         async with running(copy, mdns=True) as other:
             await until(lambda: duplicates(one) and duplicates(other))
@@ -146,7 +146,7 @@ async def test_replaced_link_of_an_earlier_release_gets_a_bye(bars):
             await first.do_handshake()
             await until(lambda: hub.links)
             await trio.SSLStream(two, context).do_handshake()
-            assert await Raw(first, bars[0].device).hear(Bye) == Bye(NEWER_LINK)
+            assert await RawLink(first, bars[0].device).receive(Bye) == Bye(NEWER_LINK)
 
 
 async def test_probe_leaves_the_running_link_alone(bars):
@@ -195,9 +195,9 @@ def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, t
         port = peer.until("ready")["port"]
         assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is ProbeVerdict.OK
         with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:
-            until_met(program, "B")
+            until_linked(program, "B")
             check = peers_check(bar.directory, port)
-            assert (check.outcome, "earlier release" in check.found) == (Severity.REMARK, True)
+            assert (check.severity, "earlier release" in check.found) == (Severity.REMARK, True)
             assert status(program)["links"]
             assert not [line for line in program.seen if line["event"] == "parted"]
 

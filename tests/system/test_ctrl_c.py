@@ -1,4 +1,4 @@
-"""Ctrl-C ends a command that has many tasks at work, and says so in a word."""
+"""Ctrl-C stops a command with many tasks without a traceback."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from mesh.commands.running import run_interruptible
 from tests.programs import PATIENCE_S
 
 
-def test_demo_that_is_stopped_says_no_more_than_that() -> None:
-    # What a shell runs in the background, and all that it starts, would ignore an interrupt.
+def test_interrupted_demo_prints_only_aborted() -> None:
+    # A shell's background jobs inherit an ignored SIGINT.
     heed = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); "
     command = [sys.executable, "-c", heed + "from mesh.cli import main; main()", "demo"]
     playing = subprocess.Popen(
@@ -27,7 +27,7 @@ def test_demo_that_is_stopped_says_no_more_than_that() -> None:
     assert playing.communicate(timeout=PATIENCE_S)[1].split() == ["Aborted!"]
 
 
-def test_work_is_interrupted_where_it_waits_and_nowhere_else() -> None:
+def test_interrupt_is_delivered_only_at_a_checkpoint() -> None:
     seen = []
 
     async def work() -> None:

@@ -1,4 +1,4 @@
-"""`tapmesh demo` keeps its promises, and its proof convinces a script that has none of our code."""
+"""`tapmesh demo` end to end. An independent script verifies its double-spend proof."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ def play(out: Path, *options: str) -> dict[str, Any]:
     command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", str(out), *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
     assert done.returncode == 0, done.stderr
-    figures: dict[str, Any] = json.loads(done.stdout)
-    return figures
+    return json.loads(done.stdout)
 
 
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:

@@ -7,18 +7,11 @@ from contextlib import ExitStack
 import pytest
 
 from mesh.core.kinds import Role
-from tests.system.lan import INTERFACE, lacking, lan
-from tests.system.processes import NODE, Enrolled, aborts, own_venue, until_held, until_met, until_note
+from tests.system.commands import NODE
+from tests.system.lan import INTERFACE
+from tests.system.processes import Enrolled, aborts, own_venue, until_linked, until_note, until_stored
 
 pytestmark = pytest.mark.full
-
-
-@pytest.fixture
-def place(require_system):
-    reason = lacking()
-    require_system(not reason, reason)
-    with lan() as made:
-        yield made
 
 
 @pytest.fixture
@@ -46,7 +39,7 @@ def test_isolated_bars_exchange_everything_through_the_gateway(place, start):
     for host in hosts:
         place.isolate(host)
     for bar in [start(host, entries=2) for host in hosts]:
-        until_held(bar, 6)
+        until_stored(bar, 6)
 
 
 def test_backlogs_cross_32_kbit_in_both_directions_on_one_link(place, start):
@@ -56,7 +49,7 @@ def test_backlogs_cross_32_kbit_in_both_directions_on_one_link(place, start):
     address = f"{one.address}:7400"
     listener = start(one, "--no-mdns", "--listen", address, entries=150)
     for bar in (listener, start(other, "--no-mdns", "--peer", address, entries=150)):
-        until_held(bar, 300)
+        until_stored(bar, 300)
         assert not [line for line in bar.seen if line["event"] == "parted"]
 
 
@@ -69,7 +62,7 @@ def test_device_starts_without_its_address_and_accepts_links_whenever_it_has_it(
     for name in "BC":
         host.take_address(host.address)
         start(place.host(name, "hall"), "--no-mdns", "--peer", address)
-        until_met(bar, name)
+        until_linked(bar, name)
         host.lose_address()
 
 
@@ -83,7 +76,7 @@ def test_probe_names_a_path_that_drops_full_size_packets(place, start, venue, tm
     subprocess.run([*place.core.inside, *shaper.split()], check=True)  # Drops what exceeds its burst size.
     bar = Enrolled(venue, tmp_path, "B", Role.READER)
     code = (
-        "import sys, pathlib; from mesh.shell import keys, probe;"
+        "import sys, pathlib; from mesh.shell.identity import keys; from mesh.shell.net import probe;"
         "identity = keys.load_identity(pathlib.Path(sys.argv[1]));"
         f"print(probe.Prober(identity, 'north', timeout_s=1).probe('{there.address}', {port}))"
     )

@@ -77,7 +77,7 @@ async def test_device_does_not_find_itself_or_another_venue() -> None:
                 assert first.node == BAR_B.node
 
 
-async def test_device_without_a_network_says_so_once_and_goes_on(autojump_clock: trio.testing.MockClock) -> None:
+async def test_missing_network_is_reported_once(autojump_clock: trio.testing.MockClock) -> None:
     absent = ["203.0.113.77"]  # TEST-NET-3: no interface of any machine has it
     with trio.move_on_after(3600) as patience:
         async with discovery(BAR_A, interfaces=absent) as notices:
@@ -86,7 +86,7 @@ async def test_device_without_a_network_says_so_once_and_goes_on(autojump_clock:
     assert patience.cancelled_caught
 
 
-async def test_node_says_again_that_it_is_here_to_those_whose_cable_is_plugged_in_later(
+async def test_node_repeats_its_announcement_for_late_listeners(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as late, closing(Zeroconf(interfaces=LOOPBACK)) as zeroconf:
@@ -124,7 +124,7 @@ def test_announcement_is_read_back_as_it_was_made() -> None:
     assert parse_peer(service_info(BAR_B), BAR_A) == parse_peer(_heard(), BAR_A)
 
 
-def test_of_many_addresses_the_nearest_are_kept_and_those_that_are_also_ours_come_last() -> None:
+def test_nearest_addresses_are_kept_and_our_own_come_last() -> None:
     """Both machines run Docker; a device of an older version announces all its addresses, in any order."""
     bridges = [f"172.{number}.0.1" for number in range(17, 27)]
     here = [OwnAddress(1, IPv4Address("192.0.2.7"), 24)]
@@ -136,8 +136,8 @@ def test_of_many_addresses_the_nearest_are_kept_and_those_that_are_also_ours_com
     assert len(peer.addresses) == PEER_ADDRESSES_MAX
 
 
-def test_cable_and_wifi_to_one_network_say_the_same_and_nothing_of_other_networks() -> None:
-    """An older version ends when what it hears of a device changes while it looks the device up."""
+def test_interfaces_on_one_network_announce_the_same_addresses() -> None:
+    """Older versions crash if a device's records change while they are being resolved."""
     cable, alias = OwnAddress(1, IPv4Address("192.0.2.7"), 24), OwnAddress(1, IPv4Address("169.254.1.1"), 16)
     wifi, docker = OwnAddress(2, IPv4Address("192.0.2.8"), 24), OwnAddress(3, IPv4Address("172.17.0.1"), 16)
     local = OwnAddress(1, IPv6Address("fe80::1%1"), 64)
@@ -148,7 +148,7 @@ def test_cable_and_wifi_to_one_network_say_the_same_and_nothing_of_other_network
         assert addresses_on_same_network(str(own.ip), here) == {own.ip.packed}
 
 
-async def test_program_that_stood_still_while_it_announced_itself_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_discovery_survives_a_blocked_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     def blocked(*_: object, **__: object) -> None:
         raise EventLoopBlocked
 
@@ -197,7 +197,7 @@ async def test_name_that_changes_while_it_is_looked_up_is_looked_up_again(monkey
         {"zone": "\x1b[2J"},
     ],
 )
-def test_rumour_that_breaks_a_rule_is_ignored(changes: dict[str, str | None]) -> None:
+def test_invalid_announcement_is_ignored(changes: dict[str, str | None]) -> None:
     assert parse_peer(_heard(**changes), BAR_A) is None
 
 

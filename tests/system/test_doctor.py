@@ -25,9 +25,8 @@ from mesh.shell.net.mdns import OwnAddress
 from mesh.shell.service.program import RELEASE_YEAR
 from tests.joining import LOOPBACK, make_event, open_for_joining
 from tests.programs import free_udp_port, run
+from tests.system.commands import DOCTOR
 from tests.system.processes import Enrolled, aborts, own_venue
-
-DOCTOR = "mesh.commands.doctor:doctor"
 
 
 @pytest.fixture
@@ -46,7 +45,7 @@ def bar(tmp_path: Path) -> Path:
 
 
 def _doctor(directory: Path, *options: str) -> tuple[int, dict[str, dict[str, Any]], bool]:
-    """Exit code, the checks by name, and whether the device is called ready."""
+    """Return the exit code, the checks by name and the readiness verdict."""
     done = run(DOCTOR, "--dir", directory, "--json", *options)
     assert done.stderr == "", done.stderr
     report = json.loads(done.stdout)
@@ -100,7 +99,7 @@ def test_doctor_works_beside_the_program_that_runs_and_finds_its_neighbour(tmp_p
         assert not [line for line in running.seen if line["event"] == "parted"]
 
 
-def test_empty_place_is_told_how_to_join(tmp_path: Path) -> None:
+def test_missing_directory_explains_how_to_join(tmp_path: Path) -> None:
     code, checks, ready = _doctor(tmp_path / "nowhere")
     assert (code, ready) == (2, False)
     assert "tapmesh join CODE" in checks["identity"]["todo"]
@@ -114,7 +113,7 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("harm", "check", "said"),
+    ("harm", "check", "message"),
     [
         (lambda bar: (bar / "log.key").chmod(0o644), "identity", "chmod 600"),
         (lambda bar: shutil.copy(bar / "link.key", bar / "log.key"), "identity", "are not the ones"),
@@ -128,17 +127,17 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
     ],
 )
 @pytest.mark.full
-def test_what_is_wrong_is_named_with_what_to_do(
-    bar: Path, harm: Callable[[Path], object], check: str, said: str
+def test_each_fault_is_reported_with_its_remedy(
+    bar: Path, harm: Callable[[Path], object], check: str, message: str
 ) -> None:
     harm(bar)
     code, checks, ready = _doctor(bar, "--no-network", *_emulated())
     assert (code, ready) == (2, False)
     assert checks[check]["outcome"] == "bad"
-    assert said in f"{checks[check]['found']} {checks[check]['todo']}"
+    assert message in f"{checks[check]['found']} {checks[check]['todo']}"
 
 
-def test_damaged_store_is_the_disks_fault(bar: Path) -> None:
+def test_damaged_store_exits_with_the_storage_error_code(bar: Path) -> None:
     (bar / "replica.db").write_bytes(b"this is no database" * 1000)
     code, checks, ready = _doctor(bar, "--no-network", *_emulated())
     assert (code, ready) == (4, False)
@@ -166,7 +165,7 @@ def test_reader_without_its_nfc_device_is_not_ready(bar: Path) -> None:
 
 
 @pytest.mark.full
-def test_neighbour_that_announces_itself_and_cannot_be_reached_means_a_network_that_keeps_devices_apart(
+def test_unreachable_peer_suggests_client_isolation(
     bar: Path,
 ) -> None:
     with socket.socket() as taken:
@@ -182,7 +181,7 @@ def test_neighbour_that_announces_itself_and_cannot_be_reached_means_a_network_t
 
 
 @pytest.mark.full
-def test_device_alone_on_its_network_is_ready_and_told_what_that_may_mean(bar: Path) -> None:
+def test_device_without_peers_is_ready_with_a_remark(bar: Path) -> None:
     code, checks, _ = _doctor(bar, *_emulated())
     assert code == 0
     assert checks["peers"]["outcome"] == "remark"
@@ -199,30 +198,30 @@ def test_interface_that_is_not_there_is_named(bar: Path) -> None:
 def test_machine_without_a_usable_address_is_told_so(bar: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (bar / "device.toml").write_text('zone = "north"\n', encoding="utf-8")
     monkeypatch.setattr(network, "survey_network", lambda *around: NetworkSurvey(True, (), {}))
-    for address, outcome, said in (
+    for address, outcome, message in (
         (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Severity.BAD, "no network to find other devices on"),
         (OwnAddress(2, IPv6Address("fe80::1%2"), 64), Severity.REMARK, "no IPv4 address"),
     ):
         monkeypatch.setattr(network, "own_addresses", lambda wanted, address=address: (address,))
         found = network.check_network(ExaminedDevice(bar, None, 0.0))[0]
-        assert (found.severity, said in found.found) == (outcome, True)
+        assert (found.severity, message in found.found) == (outcome, True)
 
 
 @pytest.mark.proves("S1.19")
-def test_wrong_clock_is_told_and_refuses_nothing(tmp_path: Path) -> None:
+def test_wrong_clock_is_only_a_remark(tmp_path: Path) -> None:
     venue = own_venue()
     bar, other = Enrolled(venue, tmp_path, "bar", Role.READER), Enrolled(venue, tmp_path, "other", Role.READER)
     other.append(*aborts(1))
     with bar.node() as a, other.node():
         a.until("in_step")
-    patient = ExaminedDevice(bar.directory, None, 0.0)
-    (check,) = check_clock(patient)
+    examined = ExaminedDevice(bar.directory, None, 0.0)
+    (check,) = check_clock(examined)
     assert (check.severity, "1970" in check.found) == (Severity.REMARK, True)
     assert RELEASE_YEAR > 1970
-    held = patient.stored
-    assert not isinstance(held, Exception)
-    assert held.newest is not None
-    newest_s = held.newest.time_ms / 1000
+    stored = examined.stored
+    assert not isinstance(stored, Exception)
+    assert stored.newest is not None
+    newest_s = stored.newest.time_ms / 1000
     (good,) = check_clock(ExaminedDevice(bar.directory, None, newest_s))
     (behind,) = check_clock(ExaminedDevice(bar.directory, None, newest_s - 10 * BEHIND_S_MAX))
     assert (good.severity, behind.severity) == (Severity.GOOD, Severity.REMARK)

@@ -90,9 +90,7 @@ class World:
         return Program(FISCAL, "run", *where, *options)
 
     def journal(self) -> dict[str, Any]:
-        self.trial.type("journal")
-        found: dict[str, Any] = self.trial.until("journal")["systems"][-1]
-        return found
+        return self.trial.request("journal", "journal")["systems"][-1]
 
     def is_whole(self) -> None:
         """Every sale once, in order, in an unbroken chain."""
@@ -139,8 +137,7 @@ def test_sales_of_23_hours_are_declared_and_so_is_the_outage(world: World) -> No
 def test_whatever_the_api_does_nothing_is_lost_or_sent_twice(shared: World, trouble: str) -> None:
     with shared.agent() as agent:
         agent.until("ready")
-        shared.trial.type(trouble)
-        shared.trial.until("does")
+        shared.trial.request(trouble, "does")
         shared.sells(2)
         shared.finishes(agent)
     shared.is_whole()
@@ -160,8 +157,7 @@ def test_refused_record_stops_its_register_until_the_agent_is_started_again(shar
         with shared.agent() as agent:
             shared.sells(1)
             shared.finishes(agent)  # It has a token now.
-            shared.trial.type(trouble)
-            shared.trial.until("does")
+            shared.trial.request(trouble, "does")
             shared.sells(1)
             assert "refuses a record" in agent.until("trouble")["text"]
         with shared.agent() as agent:
@@ -190,19 +186,9 @@ def test_second_agent_is_refused(shared: World) -> None:
 @pytest.mark.full
 def test_setup_resumes_after_any_failure_without_duplicates(world: World) -> None:
     for trouble in ("refuse 422", "drop 0", "drop-before", "refuse 400"):
-        world.trial.type(trouble)
-        world.trial.until("does")
-        run(
-            FISCAL,
-            "setup",
-            world.directory / "company.toml",
-            "--dir",
-            world.settlement,
-            "--api",
-            world.api,
-            "--key",
-            world.key,
-        )
+        world.trial.request(trouble, "does")
+        options = ("--dir", world.settlement, "--api", world.api, "--key", world.key)
+        run(FISCAL, "setup", world.directory / "company.toml", *options)
     assert "found: taxpayer" in world.set_up()
     assert (world.settlement / "fiscal" / "api-key").stat().st_mode & 0o777 == 0o600
     (world.directory / "company.toml").write_text(COMPANY.replace('"Bar A"]', '"Bar A", "Bar B"]'))

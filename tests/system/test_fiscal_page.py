@@ -11,24 +11,19 @@ from typing import Final
 
 import pytest
 
-from tests.programs import PATIENCE_S, TREE, run
+from tests.programs import PATIENCE_S, TREE, run, unwrap
+from tests.system.commands import CATALOGUE, VENUE
+from tests.system.deployment import create_office
 from tests.system.test_fiscal import World
 
 PAGE: Final = TREE / "docs" / "FISCAL.md"
-VENUE: Final = "mesh.commands.venue:venue"
 _FENCE: Final = re.compile(r"^```sh ?(?P<how>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
-
-
-def made_venue(directory: Path) -> Path:
-    made = run(VENUE, "init", directory / "event", "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
-    assert not made.returncode, made.stderr
-    return directory / "event"
 
 
 @pytest.mark.full
 def test_documented_commands_succeed(tmp_path: Path) -> None:
     world = World(tmp_path)
-    made_venue(tmp_path)
+    create_office(tmp_path / "event")
     path = f"{TREE / '.venv' / 'bin'}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "API": world.api}
     running: subprocess.Popen[str] | None = None
@@ -64,10 +59,10 @@ def test_documented_commands_succeed(tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_prices_that_france_would_refuse_are_not_published(tmp_path: Path) -> None:
-    venue, prices = made_venue(tmp_path), tmp_path / "prices.csv"
+    venue, prices = create_office(tmp_path / "event"), tmp_path / "prices.csv"
     prices.write_text("product,price,vat\nBeer,6.50,19\nBar,0,20\n")
-    publish = ("mesh.commands.catalogue:catalogue", "publish", prices, "--venue", venue, "--no-mdns")
+    publish = (CATALOGUE, "publish", prices, "--venue", venue, "--no-mdns")
     assert "2 products" in run(*publish).stdout
     assert not run(VENUE, "edit", "--venue", venue, "--fiscal", "fr").returncode
     refused = run(*publish)
-    assert refused.returncode == 2 and "line 2: France has no VAT of 19 %" in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and "line 2: France has no VAT of 19 %" in unwrap(refused.stderr)

@@ -13,9 +13,9 @@ import pytest
 from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash
 from tests.programs import PATIENCE_S, Program, run
+from tests.system.deployment import HOST
 
 TRIAL = "gateway.fiscal_trial.__main__:fiscal_trial"
-HERE = "127.0.0.1"
 Answer = tuple[int, dict[str, Any], http.client.HTTPResponse]
 
 
@@ -36,7 +36,7 @@ class Trial(Program):
     def begin(self, path: str, content: Any, key: str = "", **more: str) -> http.client.HTTPConnection:
         """Send a request without waiting for the response."""
         self.keys += 1
-        connection = http.client.HTTPConnection(HERE, self.began["port"], timeout=PATIENCE_S)
+        connection = http.client.HTTPConnection(HOST, self.began["port"], timeout=PATIENCE_S)
         headers = {
             "X-Api-Version": "2026-06-01",
             "X-Idempotency-Key": key or f"5a8b1c00-0000-4000-8000-{self.keys:012x}",
@@ -63,13 +63,11 @@ class Trial(Program):
         return {"type": "INTENTION", "system": {"id": self.began["systems"][0]}, "operation": {"type": "TRANSACTION"}}
 
     def does(self, trouble: str) -> None:
-        self.type(trouble)
-        assert self.until("does")["trouble"] == trouble.replace("well", "")
+        assert self.request(trouble, "does")["trouble"] == trouble.replace("well", "")
 
     def held(self) -> int:
         """Records in its journal."""
-        self.type("journal")
-        (system,) = self.until("journal")["systems"]
+        (system,) = self.request("journal", "journal")["systems"]
         assert system["is_unbroken"]
         return len(system["records"])
 
@@ -185,24 +183,19 @@ def test_rejection_with_status_200_records_nothing(trial: Trial) -> None:
 
 
 def test_advancing_the_clock_expires_the_token(trial: Trial) -> None:
-    trial.type("clock +25h")
-    trial.until("clock")
+    trial.request("clock +25h", "clock")
     assert trial.sale()[0] == 401
     trial.sign_in()
     assert trial.sale()[0] == 200
-    trial.type("clock now")
-    trial.until("clock")
+    trial.request("clock now", "clock")
 
 
 @pytest.mark.full
 def test_invalid_commands_are_reported(trial: Trial) -> None:
-    trial.type("set replay_hash none")
-    assert "one of whole_content" in trial.until("misunderstood")["why"]
-    trial.type("set replay_hash operation")
-    assert trial.until("set")["value"] == "operation"
+    assert "one of whole_content" in trial.request("set replay_hash none", "misunderstood")["why"]
+    assert trial.request("set replay_hash operation", "set")["value"] == "operation"
     trial.type("set replay_hash whole_content")
-    trial.type("dance")
-    trial.until("help")
+    trial.request("dance", "help")
     for options in (["--set", "colour=red"], ["--clock", "soon"], ["--does", "dance"], ["--journal", "/dev/null/a"]):
         assert run(TRIAL, *options).returncode == 2
 

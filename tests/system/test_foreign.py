@@ -1,4 +1,4 @@
-"""Strangers on one network: a foreign mDNS client that looks at us, and another venue that must not."""
+"""Discovery on a network shared with an independent mDNS client and with another venue."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from mesh.core.kinds import Role
 from mesh.shell.net.discovery import SERVICE_TYPE
 from tests.factory import Venue
 from tests.programs import Program
+from tests.system.commands import NODE
 from tests.system.foreign import PROGRAMS, avahi
 from tests.system.lan import Host, Lan
-from tests.system.processes import NODE, Enrolled, aborts, own_venue, status, stop, until_held
+from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_stored
 
 TXT_BYTES_MAX = 200
-"""RFC 6763, section 6.2: what a TXT record should be at most, if it is to be cheap."""
+"""The recommended maximum size of a TXT record (RFC 6763, section 6.2)."""
 
 
 def run(host: Host, device: Enrolled, zone: str = "north") -> Program:
@@ -25,7 +26,7 @@ def run(host: Host, device: Enrolled, zone: str = "north") -> Program:
 
 
 @pytest.mark.full
-def test_foreign_mdns_client_sees_each_node_where_it_is_and_nothing_that_is_not_its_business(
+def test_avahi_resolves_each_node_with_only_the_expected_txt_keys(
     place: Lan, programs: ExitStack, tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:
     for program in PROGRAMS:
@@ -87,7 +88,7 @@ def _keeps_the_rules_of_txt_records(texts: tuple[str, ...]) -> None:
 
 @pytest.mark.full
 def test_two_venues_on_one_network_never_dial_each_other(place: Lan, programs: ExitStack, tmp_path: Path) -> None:
-    """Two festivals on one field. The last device of each hears both: the others are as easy to find as its own."""
+    """Devices of the two venues start alternately, so each receives announcements from both."""
     switch = programs.enter_context(
         Program("tests.system.inside:enter", *place.core.inside, "--", "tests.system.dials:watch")
     )
@@ -105,7 +106,7 @@ def test_two_venues_on_one_network_never_dial_each_other(place: Lan, programs: E
             devices[name].append(device)
             running[name].append(programs.enter_context(run(hosts[name][-1], device)))
     for programs_of_one in running.values():
-        digests = {until_held(program, 1 + 2 + 3 + 4 + 4)["digest"] for program in programs_of_one}
+        digests = {until_stored(program, 1 + 2 + 3 + 4 + 4)["digest"] for program in programs_of_one}
         assert len(digests) == 1
 
     for name, programs_of_one in running.items():
@@ -123,6 +124,5 @@ def test_two_venues_on_one_network_never_dial_each_other(place: Lan, programs: E
 
 
 def _dials(switch: Program) -> set[tuple[str, str]]:
-    switch.type("all?")
-    switch.until("all")
+    switch.request("all?", "all")
     return {(line["source"], line["target"]) for line in switch.seen if line["event"] == "dial"}

@@ -1,4 +1,4 @@
-"""Forty readers on a Thursday: joining by code, interrupted anywhere, and as real processes that find each other."""
+"""Enrolment by join code, with real processes and interruptions at every step."""
 
 from __future__ import annotations
 
@@ -23,35 +23,28 @@ from mesh.shell.office.revoke import retire
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.system.lock import lock_directory
 from tests.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
-from tests.programs import Program, run
+from tests.programs import Program, run, run_ok, unwrap
+from tests.system.commands import JOIN, TAPMESH, VENUE
+from tests.system.deployment import create_office
 
-VENUE = "mesh.commands.venue:venue"
-JOIN = "mesh.commands.join:join"
 LIST = "name,roles,zone\nBar A,reader,north\nBar B,reader till,south\nPhone,courier,\n"
 CUT_STEP_BYTES = 97
 
 
-def _made(*arguments: str | Path) -> str:
-    done = run(VENUE, *arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
 @pytest.fixture
 def event(tmp_path: Path) -> Path:
-    zones = ("--zone", "north", "--zone", "south")
-    _made("init", tmp_path / "event", "--name", "Riverside & <b>sons", *zones, "--per-tap-cap", "50")
+    create_office(tmp_path / "event", "--zone", "south", name="Riverside & <b>sons")
     (tmp_path / "readers.csv").write_text(LIST, encoding="utf-8")
     return tmp_path / "event"
 
 
 def _codes(event: Path, *options: str | Path) -> dict[str, str]:
-    """Codes by the name that they are for, as printed."""
-    text = _made("enrol", "--from", event.parent / "readers.csv", "--venue", event, *options)
+    """Issue join codes, and return them by device name."""
+    text = run_ok(VENUE, "enrol", "--from", event.parent / "readers.csv", "--venue", event, *options)
     return {name: code for code, name in re.findall(r"^((?:\w{5}-){4}\w{5})  (.+?) \(", text, re.MULTILINE)}
 
 
-async def _held(directory: Path) -> tuple[bool, set[str]]:
+async def _stored_state(directory: Path) -> tuple[bool, set[str]]:
     async with open_device(directory) as device:
         return device.venue.document() is not None, {certificate.name for certificate in device.devices.all()}
 
@@ -72,18 +65,18 @@ def test_devices_join_by_code_without_knowing_where_the_office_is_and_are_ready_
             assert joined["name"] == name
             assert joined["fingerprint"] in done.stdout
         assert office.wait() == 0
-    assert trio.run(_held, tmp_path / "Phone") == (True, {"manager", "Bar A", "Bar B", "Phone"})
-    assert trio.run(_held, tmp_path / "Bar A") == (True, {"manager", "Bar A"})
+    assert trio.run(_stored_state, tmp_path / "Phone") == (True, {"manager", "Bar A", "Bar B", "Phone"})
+    assert trio.run(_stored_state, tmp_path / "Bar A") == (True, {"manager", "Bar A"})
     with ExitStack() as stack:
         bars = [
-            stack.enter_context(Program("mesh.cli:main", "node", "run", "--dir", tmp_path / name, "--json", *here))
+            stack.enter_context(Program(TAPMESH, "node", "run", "--dir", tmp_path / name, "--json", *here))
             for name in ("Bar A", "Bar B")
         ]
         assert [bar.until("ready")["zone"] for bar in bars] == ["north", "south"]
 
 
 @pytest.mark.full
-def test_page_of_codes_is_private_whole_and_says_what_the_terminal_says(event: Path, tmp_path: Path) -> None:
+def test_code_sheet_is_private_self_contained_and_complete(event: Path, tmp_path: Path) -> None:
     page = tmp_path / "codes.html"
     codes = _codes(event, "--page", page)
     assert stat.S_IMODE(page.stat().st_mode) == 0o600
@@ -110,7 +103,7 @@ def test_page_of_codes_is_private_whole_and_says_what_the_terminal_says(event: P
 
 
 @pytest.mark.full
-def test_second_list_makes_codes_only_for_whom_it_adds(event: Path, tmp_path: Path) -> None:
+def test_second_list_issues_codes_only_for_new_devices(event: Path, tmp_path: Path) -> None:
     first = _codes(event)
     (tmp_path / "readers.csv").write_text(LIST + "Bar C,reader,south\n", encoding="utf-8")
     assert set(_codes(event)) == {"Bar C"}
@@ -120,22 +113,20 @@ def test_second_list_makes_codes_only_for_whom_it_adds(event: Path, tmp_path: Pa
 
 
 @pytest.mark.full
-def test_device_that_runs_as_something_else_than_the_list_says_is_named_with_the_way_to_change_it(
-    event: Path, tmp_path: Path
-) -> None:
+def test_device_that_differs_from_the_list_is_reported_with_a_remedy(event: Path, tmp_path: Path) -> None:
     codes = _codes(event)
     with Program(VENUE, "welcome", "--venue", event, "--listen", f"{LOOPBACK}:0", "--no-mdns", "--json") as office:
         at = f"{LOOPBACK}:{office.until('ready')['port']}"
-        assert run(JOIN, codes["Bar A"], "--dir", tmp_path / "a", "--at", at).returncode == 0
+        run_ok(JOIN, codes["Bar A"], "--dir", tmp_path / "a", "--at", at)
     (tmp_path / "readers.csv").write_text("name,roles,zone\nBar A,reader till,south\n", encoding="utf-8")
-    said = _made("enrol", "--from", tmp_path / "readers.csv", "--venue", event)
-    assert "Bar A differs from the list: enrolled as reader, the list says reader, till." in said
-    assert "tapmesh venue retire 'Bar A'" in said
-    assert "Bar A differs from the list: it joined for zone north, the list says zone south." in said
-    assert 'zone = "south"' in said
+    message = run_ok(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event)
+    assert "Bar A differs from the list: enrolled as reader, the list says reader, till." in message
+    assert "tapmesh venue retire 'Bar A'" in message
+    assert "Bar A differs from the list: it joined for zone north, the list says zone south." in message
+    assert 'zone = "south"' in message
 
 
-def test_code_is_kept_nowhere_but_on_its_paper(event: Path) -> None:
+def test_office_does_not_store_codes(event: Path) -> None:
     codes = [parse_code(code) for code in _codes(event).values()]
     for path in event.rglob("*"):
         if path.is_file():
@@ -144,7 +135,7 @@ def test_code_is_kept_nowhere_but_on_its_paper(event: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "message"),
     [
         (b"name,roles\nBar A,reader\nBar A,reader\n", "could be confused"),
         (b"name;roles;zone\nBar A;raeder;north\n", "did you mean 'reader'?"),
@@ -153,26 +144,26 @@ def test_code_is_kept_nowhere_but_on_its_paper(event: Path) -> None:
     ],
 )
 @pytest.mark.full
-def test_list_with_a_mistake_makes_no_code_at_all(event: Path, tmp_path: Path, content: bytes, said: str) -> None:
+def test_list_with_a_mistake_makes_no_code_at_all(event: Path, tmp_path: Path, content: bytes, message: str) -> None:
     (tmp_path / "readers.csv").write_bytes(content)
     done = run(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event, "--page", tmp_path / "codes.html")
     assert done.returncode == 2
-    assert said in " ".join(done.stderr.split())
+    assert message in unwrap(done.stderr)
     assert not (tmp_path / "codes.html").exists()
     assert not (event / "authority" / "sheets").exists()
 
 
 @pytest.mark.full
-def test_withdrawn_code_is_shown_and_is_good_no_more(event: Path, tmp_path: Path) -> None:
+def test_withdrawn_code_is_listed_and_rejected(event: Path, tmp_path: Path) -> None:
     code = _codes(event)["Bar A"]
-    assert "withdrawn      Bar A" in _made("codes", "--venue", event, "--withdraw", "Bar A")
+    assert "withdrawn      Bar A" in run_ok(VENUE, "codes", "--venue", event, "--withdraw", "Bar A")
     here = ("--listen", f"{LOOPBACK}:0", "--no-mdns", "--json")
     with Program(VENUE, "welcome", "--venue", event, *here) as office:
         ready = office.until("ready")
         assert "Bar A" not in ready["waiting"]
         done = run(JOIN, code, "--dir", tmp_path / "a", "--at", f"{LOOPBACK}:{ready['port']}")
     assert done.returncode == 3
-    assert "not on any sheet" in " ".join(done.stderr.split())
+    assert "not on any sheet" in unwrap(done.stderr)
     again = run(VENUE, "codes", "--venue", event, "--withdraw", "Bar A")
     assert again.returncode == 2
 
@@ -180,14 +171,14 @@ def test_withdrawn_code_is_shown_and_is_good_no_more(event: Path, tmp_path: Path
 def test_mistyped_code_sends_nothing(tmp_path: Path) -> None:
     done = run(JOIN, "6APD5-JFDCC-90NR6-D7GJ1-358BM", "--dir", tmp_path / "a", "--at", f"{LOOPBACK}:9")
     assert done.returncode == 2
-    assert "type the code again" in " ".join(done.stderr.split())
+    assert "type the code again" in unwrap(done.stderr)
 
 
-def test_office_that_is_not_there_is_said_to_be_missing(tmp_path: Path) -> None:
+def test_unreachable_office_is_reported(tmp_path: Path) -> None:
     code = "6APD5-JFDCC-90NR6-D7GJ1-358BN"
     done = run(JOIN, code, "--dir", tmp_path / "a", "--at", f"{LOOPBACK}:9")
     assert done.returncode == 2
-    assert "venue welcome" in " ".join(done.stderr.split())
+    assert "venue welcome" in unwrap(done.stderr)
     assert not (tmp_path / "a").exists()
 
 
@@ -198,7 +189,7 @@ def test_killed_office_forgets_no_code_and_signs_nothing_twice(event: Path, tmp_
     for name, code in codes.items():
         with Program(VENUE, "welcome", "--venue", event, *here) as office:
             at = f"{LOOPBACK}:{office.until('ready')['port']}"
-            assert run(JOIN, code, "--dir", tmp_path / name, "--at", at).returncode == 0
+            run_ok(JOIN, code, "--dir", tmp_path / name, "--at", at)
             office.kill()
     issued = json.dumps(sorted(path.name for path in (event / "authority" / "issued").iterdir()))
     with Program(VENUE, "welcome", "--venue", event, *here) as office:
@@ -206,7 +197,7 @@ def test_killed_office_forgets_no_code_and_signs_nothing_twice(event: Path, tmp_
         assert ready["waiting"] == []
         for name, code in codes.items():
             at = f"{LOOPBACK}:{ready['port']}"
-            assert run(JOIN, code, "--dir", tmp_path / name, "--at", at).returncode == 0
+            run_ok(JOIN, code, "--dir", tmp_path / name, "--at", at)
             assert office.until("answered_again")["name"] == name
     assert json.dumps(sorted(path.name for path in (event / "authority" / "issued").iterdir())) == issued
     assert len(json.loads(issued)) == 4
@@ -217,7 +208,7 @@ def test_killed_office_forgets_no_code_and_signs_nothing_twice(event: Path, tmp_
 
 @pytest.mark.parametrize("direction", ["up", "down"])
 @pytest.mark.full
-async def test_connection_cut_after_any_bytes_is_made_good_by_the_same_command(tmp_path: Path, direction: str) -> None:
+async def test_join_can_be_retried_after_a_disconnect_at_any_byte(tmp_path: Path, direction: str) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("whole")
         async with wire_to(office.at) as wire:
@@ -235,8 +226,8 @@ async def test_connection_cut_after_any_bytes_is_made_good_by_the_same_command(t
             assert joined.certificate.name == name
             assert load_identity(tmp_path / name).certificate == joined.certificate
         assert sorted(office.certificates()) == sorted([*names, "whole", "manager"])
-    held, known = await _held(tmp_path / names[-1])
-    assert held
+    has_config, known = await _stored_state(tmp_path / names[-1])
+    assert has_config
     assert known == {*names, "whole", "manager"}
 
 
@@ -251,7 +242,7 @@ async def test_office_interrupted_between_certificate_and_answer_answers_the_sam
             await office.join(code, tmp_path / "another")
         await office.join(code, tmp_path / "bar-a")
         assert len(office.certificates()) == 2
-    assert "Bar A" in (await _held(tmp_path / "bar-a"))[1]
+    assert "Bar A" in (await _stored_state(tmp_path / "bar-a"))[1]
 
 
 @pytest.mark.proves("B6", "M7")
@@ -277,9 +268,7 @@ async def test_paper_of_a_retired_device_is_void_and_its_name_joins_again_with_a
     "lost", [("device.pem", REPLICA_FILE), ("device.pem", "root.pem", REPLICA_FILE), (REPLICA_FILE,)]
 )
 @pytest.mark.full
-async def test_device_interrupted_between_its_files_is_made_whole_by_the_same_command(
-    tmp_path: Path, lost: tuple[str, ...]
-) -> None:
+async def test_repeated_join_restores_missing_files(tmp_path: Path, lost: tuple[str, ...]) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")
         first = await office.join(code, tmp_path / "bar-a")
@@ -288,7 +277,7 @@ async def test_device_interrupted_between_its_files_is_made_whole_by_the_same_co
         again = await office.join(code, tmp_path / "bar-a")
     assert again == first
     assert (tmp_path / "bar-a" / "device.toml").read_text(encoding="utf-8").endswith('zone = "north"\n')
-    assert (await _held(tmp_path / "bar-a"))[0]
+    assert (await _stored_state(tmp_path / "bar-a"))[0]
 
 
 async def test_device_interrupted_while_it_made_its_keys_leaves_nothing_in_the_way(tmp_path: Path) -> None:
@@ -338,7 +327,7 @@ async def test_two_devices_with_one_code_at_one_moment_get_one_certificate(tmp_p
         assert len(office.certificates()) == 2
 
 
-async def test_nobody_at_the_address_is_no_fault_of_the_code(tmp_path: Path) -> None:
+async def test_failed_connection_does_not_consume_the_code(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")
         with pytest.raises(NoOffice):
@@ -351,7 +340,7 @@ def test_keys_are_made_on_the_device_and_never_leave_it(event: Path, tmp_path: P
     codes = _codes(event)
     with Program(VENUE, "welcome", "--venue", event, "--listen", f"{LOOPBACK}:0", "--no-mdns", "--json") as office:
         at = f"{LOOPBACK}:{office.until('ready')['port']}"
-        assert run(JOIN, codes["Bar A"], "--dir", tmp_path / "a", "--at", at).returncode == 0
+        run_ok(JOIN, codes["Bar A"], "--dir", tmp_path / "a", "--at", at)
     keys = [(tmp_path / "a" / name).read_bytes() for name in ("link.key", "log.key")]
     assert stat.S_IMODE((tmp_path / "a").stat().st_mode) == 0o700
     assert all(stat.S_IMODE((tmp_path / "a" / name).stat().st_mode) == 0o600 for name in ("link.key", "log.key"))

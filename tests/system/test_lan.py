@@ -1,6 +1,6 @@
-"""Six real readers on a network that is partitioned, healed, killed and readdressed while wristbands are held to them.
+"""Real readers under partitions, crashes and address changes.
 
-Each is a namespace of its own. Nobody is told any address: they find each other by multicast over the cable, or never.
+Each has its own network namespace, and finds its peers only by multicast.
 """
 
 from __future__ import annotations
@@ -19,19 +19,20 @@ from tests.programs import TREE, Program
 from tests.system.bars import (
     Bar,
     clone,
-    enrol,
-    held,
-    hold_all,
+    enrol_bar,
     make_venue,
     open_all,
-    ring,
-    settle,
+    pay_at_all,
+    present_all,
+    snapshot_links,
     stop,
-    taps_held,
-    ties,
+    stored_logs,
+    stored_tap_ids,
+    until_converged,
 )
+from tests.system.commands import NODE
 from tests.system.lan import Host, Lan
-from tests.system.processes import NODE, Enrolled, aborts, own_venue, until_held
+from tests.system.processes import Enrolled, aborts, own_venue, until_stored
 
 
 @pytest.mark.proves("M1", "M3", "M4")
@@ -40,43 +41,42 @@ def test_bars_partitioned_killed_and_readdressed_end_byte_identical_with_every_t
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
     venue = make_venue(tmp_path / "venue", "Riverside")
-    bars = [enrol(venue, place.host(f"bar {index}", "hall"), tmp_path, programs) for index in range(6)]
+    bars = [enrol_bar(venue, place.host(f"bar {index}", "hall"), tmp_path, programs) for index in range(6)]
     first, killed, staying, moved, readdressed, late = bars
     open_all(bars[:5])
-    hold_all(bars[:5])
-    settle(bars[:5])
-    ring(bars[:5], "topup 20.00")
-    settle(bars[:5])
+    present_all(bars[:5])
+    until_converged(bars[:5])
+    pay_at_all(bars[:5], "topup 20.00")
+    until_converged(bars[:5])
     copy = clone(first.own_wristband, tmp_path / "copy")
 
     hall, yard = {bar.name for bar in bars[:3]}, {bar.name for bar in bars[3:]}
-    before = [ties(bar) for bar in (first, staying, moved, readdressed)]
+    before = [snapshot_links(bar) for bar in (first, staying, moved, readdressed)]
     for bar in (moved, readdressed, late):
         place.plug(bar.host, "yard")
     late.open()
-    ring(bars[:5], "sale 0.50", times=4)
+    pay_at_all(bars[:5], "sale 0.50", times=4)
     killed.kill()
-    moved.hold(copy)
+    moved.present(copy)
     moved.pay("sale 0.70")
-    late.hold(late.own_wristband)
+    late.present(late.own_wristband)
     late.pay("topup 5.00")
     readdressed.host.take_address("10.88.7.7")
     alive = [first, staying, moved, readdressed, late]
-    ring(alive, "sale 0.20", times=2)
-    for tied in before:
-        tied.until_parted(yard if tied.bar.name in hall else hall)
+    pay_at_all(alive, "sale 0.20", times=2)
+    for snapshot in before:
+        snapshot.until_parted(yard if snapshot.bar.name in hall else hall)
 
     for bar in (moved, readdressed, late):
         place.plug(bar.host, "hall")
-    ring([staying, readdressed, late], "sale 0.10", times=2)  # where no copy is, which is declined from some moment on
+    pay_at_all([staying, readdressed, late], "sale 0.10", times=2)  # These bars have no cloned wristband.
     killed.open()
-    for bar in bars:  # Who holds both taps holds the card at once, and says so once it has proven why: in its log.
-        if not any(line["event"] == "conflict" for line in bar.running.seen):
-            bar.running.until("conflict")
-    settle(bars)
+    for bar in bars:  # Wait for the double-spend proofs, which add entries to the logs.
+        bar.running.first("conflict")
+    until_converged(bars)
 
     stop(bars)
-    _hold_the_same(bars)
+    _assert_identical_logs(bars)
     for bar in bars:
         conflicts = [line for line in bar.running.seen if line["event"] == "conflict"]
         assert {frozenset(tap["reader"] for tap in line["taps"]) for line in conflicts} == {
@@ -84,31 +84,31 @@ def test_bars_partitioned_killed_and_readdressed_end_byte_identical_with_every_t
         }
 
 
-def _hold_the_same(bars: Sequence[Bar]) -> None:
-    logs = held(bars[0])
-    assert all(held(bar) == logs for bar in bars[1:])
+def _assert_identical_logs(bars: Sequence[Bar]) -> None:
+    logs = stored_logs(bars[0])
+    assert all(stored_logs(bar) == logs for bar in bars[1:])
     paid = {tap for bar in bars for tap in bar.paid}
     assert paid
     for bar in bars:
-        assert paid <= taps_held(bar)
+        assert paid <= stored_tap_ids(bar)
 
 
 @pytest.mark.full
 def test_node_that_hears_no_multicast_is_dialled_by_those_who_hear_it(
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
-    """Of two nodes that hear each other the smaller one dials; here it hears nothing."""
+    """Normally the node with the smaller id dials. Here that node receives no announcements."""
     venue = own_venue()
     devices = [Enrolled(venue, tmp_path, name, Role.READER) for name in ("bar A", "bar B")]
     deaf, hearing = sorted(devices, key=lambda device: device.device.certificate.node)
     hosts = [place.host(name, "hall") for name in ("deaf", "hearing")]
-    place.deafen(hosts[0])
+    place.block_multicast(hosts[0])
     running = []
     for host, device in zip(hosts, (deaf, hearing), strict=True):
         device.append(*aborts(3))
         options = ("--dir", device.directory, "--zone", "north", "--json", "--until-eof")
         running.append(programs.enter_context(host.program(NODE, "run", *options)))
-    assert len({until_held(program, 8)["digest"] for program in running}) == 1
+    assert len({until_stored(program, 8)["digest"] for program in running}) == 1
 
 
 @pytest.mark.full
@@ -143,7 +143,7 @@ def test_device_whose_network_card_was_plugged_in_again_is_found_by_others(
     with _node(hosts[1], other):
         loose.until("met")
     loose.until("parted")
-    place.exchange_card(hosts[0], "hall")
+    place.replace_interface(hosts[0], "hall")
     hosts[0].lose_ipv6()
     programs.enter_context(_node(hosts[1], other)).until("met")
 
@@ -154,7 +154,7 @@ def _node(host: Host, device: Enrolled, *options: str) -> Program:
 
 @pytest.mark.soak
 def test_evening_of_twelve_bars_ends_byte_identical_on_every_disk(place: Lan, tmp_path: Path) -> None:
-    """Three islands, two halves, kill -9, power lost, a clone: experiments/012_real_venue says what it measured."""
+    """Two partitions, kill -9, power lost, a clone: experiments/012_real_venue says what it measured."""
     assert place.hosts == []
     result = tmp_path / "result.json"
     evening = [sys.executable, str(TREE / "experiments/012_real_venue/run.py"), str(result)]

@@ -1,4 +1,4 @@
-"""`tapmesh log verify`: the first thing wrong is named, with who is to blame; the rest is still looked at."""
+"""`tapmesh log verify` reports each fault, attributes it to the file or the author, and continues."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ from mesh.shell.service.status_socket import SOCKET_FILE
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import runs_of
-from tests.programs import run
-from tests.system.processes import LOG, Enrolled, aborts, own_venue, until_held
+from tests.programs import run, unwrap
+from tests.system.commands import LOG
+from tests.system.processes import Enrolled, aborts, own_venue, until_stored
 
 NO_PREV = bytes(32)
 
@@ -30,9 +31,9 @@ def _root(venue: Venue, directory: Path) -> Path:
 
 
 def _verify(path: Path, root: Path, *options: str) -> tuple[int, list[dict[str, Any]], str]:
-    """Exit code, JSON lines, what was said on standard error as one line."""
+    """Return the exit code, the JSON lines and the unwrapped standard error."""
     done = run(LOG, "verify", path, "--root", root, "--json", *options)
-    return done.returncode, [json.loads(line) for line in done.stdout.splitlines()], " ".join(done.stderr.split())
+    return done.returncode, [json.loads(line) for line in done.stdout.splitlines()], unwrap(done.stderr)
 
 
 def _replica(directory: Path, *logs: LogWriter, entries_max: int = BATCH_ENTRIES_MAX) -> Path:
@@ -44,8 +45,8 @@ def _replica(directory: Path, *logs: LogWriter, entries_max: int = BATCH_ENTRIES
         for log in logs:
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            for piece in runs_of(log, length=entries_max):
-                store.append_batch(piece, 0, verified=False)
+            for batch in runs_of(log, length=entries_max):
+                store.append_batch(batch, 0, verified=False)
     store.close()
     return path
 
@@ -58,8 +59,8 @@ def _sales(device: EnrolledDevice, count: int, *, number: int = 0) -> LogWriter:
     return log
 
 
-def _change(path: Path, before: bytes, after: bytes) -> None:
-    """What a flash cell, or a hand, does to a file."""
+def _corrupt(path: Path, before: bytes, after: bytes) -> None:
+    """Corrupt a file in place."""
     data = path.read_bytes()
     assert data.count(before) >= 1
     assert len(before) == len(after)
@@ -71,13 +72,13 @@ def _bar(venue: Venue, name: str = "Bar A") -> EnrolledDevice:
 
 
 @pytest.mark.full
-def test_store_of_a_running_device_and_its_copy_hold(tmp_path: Path) -> None:
+def test_store_of_a_running_device_and_its_copy_verify(tmp_path: Path) -> None:
     venue = own_venue()
     bar, other = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)
     bar.append(*aborts(300))
     root = _root(venue, tmp_path)
     with bar.node() as a, other.node() as b:
-        until_held(b, 301)
+        until_stored(b, 301)
         assert _verify(other.directory, root)[:2] == (0, [_totals(1, 301)])
         assert a.process.poll() is None
     copied = tmp_path / "copy"
@@ -94,7 +95,7 @@ def _totals(logs: int, entries: int) -> dict[str, Any]:
     return {"logs": logs, "entries": entries, "signatures": entries, "unchecked": 0, "islands": 0, "findings": 0}
 
 
-def test_copy_on_a_medium_that_cannot_be_written_to_is_verified_where_it_lies(tmp_path: Path) -> None:
+def test_read_only_store_is_verified_in_place(tmp_path: Path) -> None:
     venue = own_venue()
     path = _replica(tmp_path / "copy", _sales(_bar(venue), 20))
     root = _root(venue, tmp_path)
@@ -114,12 +115,12 @@ def test_changed_byte_is_found_in_its_entry_and_the_file_is_blamed(tmp_path: Pat
     log = _sales(_bar(venue), 120)
     path = _replica(tmp_path / "copy", log, entries_max=40)
     signature = log.entries[at][-60:-40]
-    _change(path, signature, bytes([signature[0] ^ 1]) + signature[1:])
-    code, (first, *rest), said = _verify(path, _root(venue, tmp_path))
+    _corrupt(path, signature, bytes([signature[0] ^ 1]) + signature[1:])
+    code, (first, *rest), message = _verify(path, _root(venue, tmp_path))
     assert code == 4
     assert (first["log"], first["seq"], first["blame"], first["device"]) == (log.log_id.hex(), at, "file", "Bar A")
     assert all(found["blame"] == "file" for found in rest[:-1])
-    assert "is file corruption" in said
+    assert "is file corruption" in message
     text = run(LOG, "verify", path, "--root", _root(venue, tmp_path)).stdout.splitlines()
     assert len(text) == 1
     assert f"seq {at}:" in text[0]
@@ -129,14 +130,14 @@ def test_entry_whose_bytes_are_gone_is_named_and_those_around_it_are_verified(tm
     venue = own_venue()
     log = _sales(_bar(venue), 20)
     path = _replica(tmp_path / "copy", log, entries_max=1)
-    _change(path, log.entries[7], bytes(len(log.entries[7])))
+    _corrupt(path, log.entries[7], bytes(len(log.entries[7])))
     code, (first, *_, totals), _ = _verify(path, _root(venue, tmp_path))
     assert code == 4
     assert first["seq"] == 7
     assert totals["entries"] == len(log.entries) - 1
 
 
-def test_run_that_is_missing_is_named_with_its_seqs(tmp_path: Path) -> None:
+def test_missing_batch_is_reported_with_its_range(tmp_path: Path) -> None:
     venue = own_venue()
     path = _replica(tmp_path / "copy", _sales(_bar(venue), 30), entries_max=4)
     database = apsw.Connection(str(path))
@@ -177,24 +178,24 @@ def test_half_a_file_is_verified_as_far_as_it_goes(tmp_path: Path) -> None:
     assert 0 < lines[-1]["entries"] < sum(len(log.entries) for log in logs)
 
 
-def test_no_store_at_all_and_what_is_no_store(tmp_path: Path) -> None:
+def test_missing_store_and_non_database_file_are_reported(tmp_path: Path) -> None:
     venue = own_venue()
     root = _root(venue, tmp_path)
     (tmp_path / "empty").mkdir()
-    code, lines, said = _verify(tmp_path / "empty", root)
+    code, lines, message = _verify(tmp_path / "empty", root)
     assert (code, lines) == (2, [])
-    assert "holds no store" in said
+    assert "holds no store" in message
     (tmp_path / "text.db").write_bytes(b"this is no database" * 1000)
     code, (first, _totals), _ = _verify(tmp_path / "text.db", root)
     assert code == 4
     assert "nothing was changed" in first["text"].lower()
 
 
-# -- What a device signed that it must not -----------------------------------------------------------------------------
+# Invalid entries signed by their author
 
 
 @pytest.mark.proves("B2")
-def test_bad_signature_that_later_entries_vouch_for_is_its_authors(tmp_path: Path) -> None:
+def test_bad_signature_inside_a_valid_chain_is_blamed_on_the_author(tmp_path: Path) -> None:
     venue = own_venue()
     log = LogWriter(_bar(venue))
     for kind, body in aborts(5):
@@ -202,10 +203,10 @@ def test_bad_signature_that_later_entries_vouch_for_is_its_authors(tmp_path: Pat
     log.append_forged(*aborts(6)[5])
     for kind, body in aborts(9)[6:]:
         log.append(kind, body)
-    code, (first, totals), said = _verify(_replica(tmp_path / "copy", log), _root(venue, tmp_path))
+    code, (first, totals), message = _verify(_replica(tmp_path / "copy", log), _root(venue, tmp_path))
     assert (code, first["seq"], first["blame"], totals["findings"]) == (3, 6, "author", 1)
     assert "BAD SIGNATURE" in first["text"]
-    assert "the file is intact" in said
+    assert "the file is intact" in message
 
 
 @pytest.mark.proves("B2")
@@ -218,7 +219,7 @@ def test_bad_signature_at_the_end_cannot_have_been_accepted(tmp_path: Path) -> N
 
 
 @pytest.mark.proves("B2")
-def test_fork_is_its_authors_and_both_branches_are_verified(tmp_path: Path) -> None:
+def test_fork_is_blamed_on_the_author_and_both_branches_are_verified(tmp_path: Path) -> None:
     venue = own_venue()
     log = _sales(_bar(venue), 10)
     other = log.fork(6)
@@ -227,8 +228,8 @@ def test_fork_is_its_authors_and_both_branches_are_verified(tmp_path: Path) -> N
     store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
         store.add_branch(log.log_id, 1, 6, other.ids[5], parent=0, attached=True)
-        (piece,) = runs_of(other, 6)
-        store.append_batch(piece, 1, verified=False)
+        (batch,) = runs_of(other, 6)
+        store.append_batch(batch, 1, verified=False)
     store.close()
     code, (first, totals), _ = _verify(path, _root(venue, tmp_path))
     assert (code, first["seq"], first["blame"]) == (3, 6, "author")
@@ -248,7 +249,7 @@ def test_top_up_by_a_bar_that_may_only_sell_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lane", "kind", "said"),
+    ("lane", "kind", "message"),
     [
         (Lane.CONTROL, Kind.VENUE_CHANGE, "only from a device enrolled as manager"),
         (Lane.CONTROL, Kind.DEVICE, "only from a device enrolled as manager"),
@@ -260,15 +261,13 @@ def test_top_up_by_a_bar_that_may_only_sell_is_named(tmp_path: Path) -> None:
     ],
 )
 @pytest.mark.full
-def test_entry_that_counts_for_nothing_is_named_with_the_reason(
-    tmp_path: Path, lane: Lane, kind: Kind, said: str
-) -> None:
+def test_invalid_entry_is_reported_with_the_reason(tmp_path: Path, lane: Lane, kind: Kind, message: str) -> None:
     venue = own_venue()
     log = LogWriter(_bar(venue), lane)
     log.append(kind, b"\x80")
     code, (first, _), _ = _verify(_replica(tmp_path / "copy", log), _root(venue, tmp_path))
     assert (code, first["seq"], first["blame"]) == (3, 1, "author")
-    assert said in first["text"]
+    assert message in first["text"]
 
 
 def test_kind_of_a_later_version_is_no_fault(tmp_path: Path) -> None:
@@ -287,7 +286,7 @@ def test_log_of_another_venue_has_no_place_in_the_store(tmp_path: Path) -> None:
     assert (totals["unchecked"], totals["signatures"]) == (len(log.entries), 0)
 
 
-def test_island_whose_beginning_is_elsewhere_is_no_fault(tmp_path: Path) -> None:
+def test_detached_segment_is_not_a_fault(tmp_path: Path) -> None:
     venue = own_venue()
     log = _sales(_bar(venue), 10)
     path = tmp_path / "replica.db"
@@ -295,15 +294,15 @@ def test_island_whose_beginning_is_elsewhere_is_no_fault(tmp_path: Path) -> None
     with store.transaction():
         store.add_log(log.log_id, log.entries[0])
         store.add_branch(log.log_id, 0, 5, log.ids[4], parent=None, attached=False)
-        for piece in runs_of(log, 5):
-            store.append_batch(piece, 0, verified=False)
+        for batch in runs_of(log, 5):
+            store.append_batch(batch, 0, verified=False)
     store.close()
     code, (totals,), _ = _verify(path, _root(venue, tmp_path))
     assert (code, totals["islands"], totals["findings"]) == (0, 1, 0)
 
 
 @pytest.mark.proves("M7")
-def test_what_a_revoked_device_signed_after_its_cut_is_named(tmp_path: Path) -> None:
+def test_entries_after_a_revocation_cutoff_are_reported(tmp_path: Path) -> None:
     """The statement is found after the log that it is about, in another device's log."""
     venue = own_venue()
     bar, manager = _bar(venue), venue.device("manager", Role.MANAGER)

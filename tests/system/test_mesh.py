@@ -1,4 +1,4 @@
-"""The mesh as real processes: devices find each other, exchange everything, and survive what happens to them."""
+"""Discovery, replication and crash recovery between real node processes."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ import pytest
 
 from mesh.core.kinds import Kind, Role
 from tests.factory import LogWriter, Venue, Wristband
-from tests.programs import Program, run
+from tests.programs import Program, run, unwrap
+from tests.system.commands import NODE
 from tests.system.processes import (
-    NODE,
     Enrolled,
     aborts,
     own_venue,
     status,
     stop,
-    until_held,
-    until_in_step,
-    until_met,
+    until_in_sync,
+    until_linked,
     until_note,
+    until_stored,
 )
 
 
@@ -33,7 +33,7 @@ def test_nodes_find_each_other_without_configuration_and_hold_byte_identical_log
         bar.append(*aborts(100 * count))
     with ExitStack() as stack:
         programs = [stack.enter_context(bar.node()) for bar in bars]
-        digests = {until_held(program, 603)["digest"] for program in programs}
+        digests = {until_stored(program, 603)["digest"] for program in programs}
         stop(programs)
     assert len(digests) == 1
     of_a, of_b, of_c = (bar.logs() for bar in bars)
@@ -43,7 +43,7 @@ def test_nodes_find_each_other_without_configuration_and_hold_byte_identical_log
 
 @pytest.mark.proves("M4")
 @pytest.mark.full
-def test_wristband_sold_from_twice_is_surfaced_at_both_nodes_with_both_signed_taps(tmp_path: Path) -> None:
+def test_double_spend_is_reported_at_both_nodes_with_both_taps(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a = Enrolled(venue, tmp_path, "bar A", Role.READER, Role.TILL)
     bar_b = Enrolled(venue, tmp_path, "bar B", Role.READER)
@@ -86,14 +86,14 @@ def test_node_killed_while_appending_keeps_what_it_acknowledged_and_starts_new_l
     bar_a, bar_b = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)
     with bar_b.node() as b:
         with bar_a.appender() as a:
-            until_met(a, "bar B")
+            until_linked(a, "bar B")
             acknowledged = [a.until("appended") for _ in range(200)]
         lives = [bar_a.logs()]
         with bar_a.appender() as a:
             acknowledged += [a.until("appended") for _ in range(20)]
         lives.append(bar_a.logs())
         with bar_a.node() as a:
-            until_in_step(a, "bar B")
+            until_in_sync(a, "bar B")
             held = status(a)["entries"]
             assert status(b)["entries"] == held
             stop([a, b])
@@ -109,7 +109,7 @@ def test_device_that_was_never_enrolled_is_told_what_to_do(tmp_path: Path) -> No
     done = run(NODE, "run", "--dir", tmp_path / "new", "--zone", "north")
     assert done.returncode == 2
     assert "no enrolled device" in done.stderr
-    assert "tapmesh venue enrol" in " ".join(done.stderr.split())
+    assert "tapmesh venue enrol" in unwrap(done.stderr)
 
 
 @pytest.mark.proves("M7")
@@ -134,7 +134,7 @@ def test_second_program_on_one_device_is_refused_and_the_first_goes_on(tmp_path:
         first.until("ready")
         second = run(NODE, "run", "--dir", bar.directory, "--zone", "north")
         assert second.returncode == 2
-        assert f"in use by process {first.process.pid}" in " ".join(second.stderr.split())
+        assert f"in use by process {first.process.pid}" in unwrap(second.stderr)
         assert status(first)["zone"] == "north"
 
 
@@ -148,7 +148,7 @@ def test_port_that_is_taken_is_named(tmp_path: Path) -> None:
     assert f"{taken} is taken by another program" in second.stderr
 
 
-def test_zone_must_be_said_where_the_venue_leaves_a_choice(tmp_path: Path) -> None:
+def test_ambiguous_zone_requires_the_option(tmp_path: Path) -> None:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     done = run(NODE, "run", "--dir", bar.directory)
     assert done.returncode == 2
@@ -159,7 +159,7 @@ def test_program_ends_with_its_input_only_when_asked_to(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a, bar_b = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)
     with bar_a.node("--until-eof") as helper, bar_b.node() as alone:
-        until_met(alone, "bar A")
+        until_linked(alone, "bar A")
         _end_input(alone)
         _end_input(helper)
         assert helper.wait() == 0

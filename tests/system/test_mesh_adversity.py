@@ -1,4 +1,4 @@
-"""A machine whose surroundings are wrong: no network at all, or a clock that nobody has set."""
+"""Nodes without a network, with a wrong clock or with a damaged store."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.program import RELEASE_YEAR, clock_warning
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.factory import LogWriter, Wristband
-from tests.programs import Program, run
-from tests.system.processes import NODE, Enrolled, aborts, own_venue, status, stop, until_held, until_note
+from tests.programs import Program, run, unwrap
+from tests.system.commands import NODE
+from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_note, until_stored
 
 YEAR_S = 365.2425 * 24 * 3600
 
@@ -64,14 +65,14 @@ async def test_devices_whose_clocks_are_wrong_exchange_everything_and_agree_on_t
     directories = [_store(log, tmp_path) for log in (of_till, of_bar)]
     with trio.fail_after(60):
         async with open_device(directories[0], zone="n") as one, open_device(directories[1], zone="n") as other:
-            await _until_in_step(one, other)
+            await _until_in_sync(one, other)
             accounts = [device.cards.account(band.card) for device in (one, other)]
     assert accounts[0].balance_minor == accounts[1].balance_minor == 2000 - 3 * 650
     assert len(accounts[0].counted) == len(accounts[1].counted) == 4
 
 
 def _store(log: LogWriter, directory: Path) -> Path:
-    """The directory of a device that wrote this log while its clock showed what the log says."""
+    """Create a device directory that has this log, with its timestamps, as its own."""
     device = log.device.write_directory(directory / log.device.certificate.name)
     store = BatchStore(device / OWN_FILE, Durability.POWER_CUT)
     with store.transaction():
@@ -82,7 +83,7 @@ def _store(log: LogWriter, directory: Path) -> Path:
     return device
 
 
-async def _until_in_step(one: Device, other: Device) -> None:
+async def _until_in_sync(one: Device, other: Device) -> None:
     loopback = Endpoint("127.0.0.1", 0)
     notices = other.subscribe()
     async with trio.open_nursery() as nursery:
@@ -104,7 +105,7 @@ def test_damaged_store_is_named_and_left_as_it_is(tmp_path: Path, file: str) -> 
     done = run(NODE, "run", "--dir", bar.directory, "--zone", "north")
     assert done.returncode == 4
     assert file in done.stderr
-    assert "left as it is" in " ".join(done.stderr.split()) or "left as it was" in done.stderr
+    assert "left as it is" in unwrap(done.stderr) or "left as it was" in done.stderr
     assert (bar.directory / file).read_bytes() == damaged
 
 
@@ -116,8 +117,8 @@ def test_device_without_its_replica_goes_on_and_gets_everything_back(tmp_path: P
     bar_b.append(*aborts(5))
     for _ in range(2):
         with bar_a.node() as a, bar_b.node() as b:
-            until_held(b, 57)
-            until_held(a, 57)
+            until_stored(b, 57)
+            until_stored(a, 57)
             stop([a, b])
         assert bar_a.logs() == bar_b.logs()
         for file in bar_b.directory.glob("replica.db*"):

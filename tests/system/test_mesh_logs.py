@@ -1,4 +1,4 @@
-"""`tapmesh log`: into the store of a device that runs, and of one whose file is damaged."""
+"""`tapmesh log` on running devices and damaged stores."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 from mesh.core.kinds import Kind, Role
 from tests.factory import LogWriter, Wristband
 from tests.programs import run
-from tests.system.processes import LOG, Enrolled, aborts, own_venue, status
+from tests.system.commands import LOG
+from tests.system.processes import Enrolled, aborts, own_venue, status
 
 
 def test_logs_of_a_running_device_can_be_read(tmp_path: Path) -> None:

@@ -8,17 +8,17 @@ import pytest
 
 from mesh.core.kinds import Role
 from tests.programs import run
+from tests.system.commands import COURIER
 from tests.system.processes import (
-    COURIER,
     Enrolled,
     aborts,
     own_venue,
     status,
     stop,
-    until_held,
-    until_in_step,
-    until_met,
+    until_in_sync,
+    until_linked,
     until_note,
+    until_stored,
 )
 
 
@@ -32,20 +32,19 @@ def test_courier_carries_logs_between_two_zones_that_do_not_talk(tmp_path: Path)
     north.append(*aborts(300))
     south.append(*aborts(200))
     with north.node() as n, south.node(zone="south") as s, phone.courier() as c:
-        assert until_in_step(c, "north bar")["entries"] == 301
+        assert until_in_sync(c, "north bar")["entries"] == 301
         assert status(s)["links"] == []
 
-        c.type("walk south")
-        walked = c.until("walked")
+        walked = c.request("walk south", "walked")
         assert (walked["zone"], walked["entries"], walked["links"]) == ("south", 301, [])
         assert walked["bytes"] > 0
         assert n.until("parted")["peer"] == "phone"
-        assert until_in_step(c, "south bar")["entries"] == 502
-        until_held(s, 502)
+        assert until_in_sync(c, "south bar")["entries"] == 502
+        until_stored(s, 502)
         assert status(n)["entries"] == 301
 
         c.type("walk north")
-        until_held(n, 502)
+        until_stored(n, 502)
         stop([n, s, c])
     assert not [line for program in (n, s) for line in program.seen if line["event"] == "met" and "bar" in line["peer"]]
     assert north.logs() == south.logs() == phone.logs()
@@ -64,26 +63,24 @@ def test_reader_of_another_zone_is_refused_even_where_its_address_is_known(tmp_p
 
 
 @pytest.mark.full
-def test_courier_takes_what_is_sold_while_it_is_there(tmp_path: Path) -> None:
+def test_courier_replicates_new_entries_while_linked(tmp_path: Path) -> None:
     venue = own_venue()
     bar, phone = Enrolled(venue, tmp_path, "bar", Role.READER), Enrolled(venue, tmp_path, "phone", Role.COURIER)
     with phone.courier() as c, bar.appender() as b:
-        until_met(b, "phone")
+        until_linked(b, "phone")
         last = [b.until("appended") for _ in range(50)][-1]
         while c.until("held")["entries"] <= last["seq"]:
             pass
         b.kill()
-        stop([c])  # what it holds is written down soon, or as it ends
+        stop([c])  # Shutdown flushes the replica.
     assert len(phone.logs()[last["log"]]) > last["seq"]
 
 
-def test_courier_says_that_it_cannot_walk_to_a_place_without_a_name(tmp_path: Path) -> None:
+def test_courier_rejects_invalid_zones_and_commands(tmp_path: Path) -> None:
     phone = Enrolled(own_venue(), tmp_path, "phone", Role.COURIER)
     with phone.courier() as c:
-        c.type("walk " + "x" * 33)
-        assert "printable" in c.until("refused")["reason"]
-        c.type("fly south")
-        assert c.until("unknown")["command"] == "fly south"
+        assert "printable" in c.request("walk " + "x" * 33, "refused")["reason"]
+        assert c.request("fly south", "unknown")["command"] == "fly south"
         assert status(c)["zone"] == "north"
 
 

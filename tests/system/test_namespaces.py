@@ -19,7 +19,8 @@ import pytest
 
 from mesh.core.kinds import Role
 from tests.programs import Program
-from tests.system.processes import COURIER, NODE, Enrolled, aborts, own_venue, status, stop, until_held, until_in_step
+from tests.system.commands import COURIER, NODE
+from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_in_sync, until_stored
 
 ADDRESSES = {"north": ("10.77.1.1", "10.77.1.2"), "south": ("10.77.2.1", "10.77.2.2")}
 
@@ -54,7 +55,7 @@ class Zones:
             self.do("-n", self.inside(zone), "link", "set", there, "up")
 
     def remove(self) -> None:
-        """Their interfaces go with them; what was never made is no matter."""
+        """Delete the namespaces that exist, and with them their interfaces."""
         for place in ("north", "south", "courier"):
             subprocess.run([self.ip, "netns", "delete", self.inside(place)], check=False, capture_output=True)
 
@@ -73,7 +74,7 @@ class Zones:
         )
 
     def reaches(self, place: str, address: str) -> bool:
-        """Whether packets to this address have anywhere to go."""
+        """Return True if the namespace has a route to this address."""
         command = [self.ip, "-n", self.inside(place), "route", "get", address]
         return subprocess.run(command, check=False, capture_output=True).returncode == 0
 
@@ -84,7 +85,7 @@ class Zones:
 
 @contextmanager
 def zones(ip: str) -> Iterator[Zones]:
-    """Two zones and a courier's pocket, removed again whatever happens; names differ from any other run's."""
+    """Yield uniquely named, temporary namespaces for two zones and a courier."""
     made = Zones(ip, secrets.token_hex(3))
     try:
         made.build()
@@ -116,18 +117,18 @@ def test_courier_carries_logs_between_zones_that_have_no_route_to_each_other(
 
         places.courier_arrives("north")
         courier = stack.enter_context(places.program("courier", COURIER, phone, "north"))
-        assert until_in_step(courier, "north bar")["entries"] == 31
+        assert until_in_sync(courier, "north bar")["entries"] == 31
 
         places.courier_leaves("north")
         places.courier_arrives("south")
         courier.type("walk south")
-        assert until_in_step(courier, "south bar")["entries"] == 52
+        assert until_in_sync(courier, "south bar")["entries"] == 52
         assert status(north)["entries"] == 31
 
         places.courier_leaves("south")
         places.courier_arrives("north")
         courier.type("walk north")
-        assert until_held(north, 52)["digest"] == until_held(south, 52)["digest"]
+        assert until_stored(north, 52)["digest"] == until_stored(south, 52)["digest"]
         stop([north, south, courier])
     assert bars["north"].logs() == bars["south"].logs() == phone.logs()
     for program in (north, south):

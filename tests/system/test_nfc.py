@@ -1,4 +1,4 @@
-"""Wristbands in processes of their own, through the real NFC stack: read, written, torn; and where they listen."""
+"""Emulated wristbands through the real NFC stack: reads, writes, torn writes and loopback binding."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
 from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice, SealKind
 from reader.chips.radio import Radio, open_radio
-from tests.programs import Program, free_udp_port, run
+from tests.programs import Program, free_udp_port, run, run_ok
+from tests.system.commands import WRISTBAND
 
-WRISTBAND = "reader.cli_wristband:wristband"
 OLD, NEW = b"\x01" * SIGNED_RECORD_BYTES, bytes(range(1, SIGNED_RECORD_BYTES + 1))
 POLLS_MAX = 2000
 
@@ -57,7 +57,7 @@ def find(radio: Radio) -> ChipProfile:
 
 
 def addresses_of(port: int) -> set[str]:
-    """Where UDP sockets with this local port are bound, in the kernel's own words."""
+    """Return the addresses bound to this UDP port, in the notation of /proc/net/udp."""
     rows = [line.split() for line in Path("/proc/net/udp").read_text().splitlines()[1:]]
     local = [row[1].split(":") for row in rows]
     return {address for address, number in local if int(number, 16) == port}
@@ -73,7 +73,7 @@ def test_a_wristband_is_read_written_and_read_back(tmp_path: Path, port: int, ra
         assert find(radio).read_slots() == (bytes(SIGNED_RECORD_BYTES), NEW)
 
 
-def test_a_wristband_remembers_when_it_comes_back_and_is_the_same_chip(tmp_path: Path, port: int, radio: Radio) -> None:
+def test_wristband_keeps_its_identity_and_memory_across_restarts(tmp_path: Path, port: int, radio: Radio) -> None:
     identities = []
     for _ in range(2):
         with wristband(tmp_path / "band", port):
@@ -147,10 +147,10 @@ def _kill_when_programming(band: Program) -> None:
     band.process.kill()
 
 
-def test_a_slow_chip_asks_for_time_and_gets_it(tmp_path: Path, port: int, radio: Radio, monkeypatch) -> None:
+def test_slow_chip_gets_a_waiting_time_extension(tmp_path: Path, port: int, radio: Radio, monkeypatch) -> None:
     with wristband(tmp_path / "band", port, "--block-ms", "60"):
-        # On a machine that stands still for a second the emulator is late even for the time that it asked for. A reader
-        # that did not give it would never succeed.
+        # Retry, because a stalled machine can miss even the extended deadline. A reader that ignored the waiting time
+        # extension would fail every attempt.
         for _ in range(5):
             chip = find(radio)
             with suppress(ChipLost), monkeypatch.context() as patch:
@@ -160,7 +160,7 @@ def test_a_slow_chip_asks_for_time_and_gets_it(tmp_path: Path, port: int, radio:
         assert find(radio).read_slot(0) == NEW
 
 
-def test_a_chip_that_asks_for_time_for_ever_counts_as_pulled_away(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_endless_waiting_time_extensions_raise_chip_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     class Stalling:
         """As much of nfcpy's frontend as an activation uses, with a card that answers S(WTX) to everything."""
 
@@ -176,7 +176,7 @@ def test_a_chip_that_asks_for_time_for_ever_counts_as_pulled_away(monkeypatch: p
         chip.select()
 
 
-def test_a_reader_that_vanished_without_a_word_does_not_hold_the_wristband(tmp_path: Path, port: int) -> None:
+def test_crashed_reader_does_not_block_the_wristband(tmp_path: Path, port: int) -> None:
     with wristband(tmp_path / "band", port):
         for number in range(3):
             radio = open_radio(f"udp:127.0.0.1:{port}")
@@ -188,7 +188,7 @@ def test_a_reader_that_vanished_without_a_word_does_not_hold_the_wristband(tmp_p
             assert find(last).read_slot(0) == b"\x03" * SIGNED_RECORD_BYTES
 
 
-def test_answer_that_a_busy_machine_brings_late_is_not_taken_for_the_next_one(port: int, monkeypatch) -> None:
+def test_late_response_is_not_matched_to_the_next_command(port: int, monkeypatch) -> None:
     monkeypatch.setattr("reader.chips.loopback.STALL_S_MAX", 0.0)
     target = RemoteTarget("106A")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as band, closing(LoopbackReader(port)) as reader:
@@ -225,8 +225,8 @@ def test_emulated_wristbands_elsewhere_are_refused(path: str) -> None:
 @pytest.mark.full
 def test_a_clone_is_the_same_chip_and_a_rollback_shows_an_earlier_seq(tmp_path: Path) -> None:
     band, copy = tmp_path / "band", tmp_path / "copy"
-    assert run(WRISTBAND, "new", band, "--serial", "0102030405060708").returncode == 0
-    assert run(WRISTBAND, "clone", band, copy).returncode == 0
+    run_ok(WRISTBAND, "new", band, "--serial", "0102030405060708")
+    run_ok(WRISTBAND, "clone", band, copy)
     assert load_image(band) == load_image(copy)
     shown = json.loads(run(WRISTBAND, "show", band, "--json").stdout)
     assert (shown["serial"], shown["slots"]) == ("0102030405060708", [None, None])

@@ -1,4 +1,4 @@
-"""Every port that our programs open, asked by what is no client of ours: each connection ends alone, all serve on."""
+"""Malformed requests to any listening port end only their own connection."""
 
 from __future__ import annotations
 
@@ -19,32 +19,32 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.join.stream import device_context
 from mesh.shell.net.tls import client_context
 from mesh.shell.service.status_socket import SOCKET_FILE, connect_status
-from tests.programs import PATIENCE_S, Program, free_udp_port, run
+from tests.programs import PATIENCE_S, Program, free_udp_port
+from tests.system.commands import READER, VENUE
+from tests.system.deployment import HOST, create_office, enrol, port_of, start_settlement
 
-VENUE, READER, SETTLEMENT = "mesh.commands.venue:venue", "reader.cli:reader", "gateway.settlement.cli:settlement"
-HERE = "127.0.0.1"
-FOR_EACH_WAY = 14
+REQUESTS_PER_LISTENER = 14
 NINE_FIELDS = "&".join(f"{name}=1" for name in "abcdefghi")
 TARGETS = ("/", "/v1/status", f"/v1/status?{NINE_FIELDS}", "//[x", "http://[::1", "/%zz", "*", "/live", "/v1/runs")
 
 Connect = Callable[[], socket.socket]
 
 
-def odd_requests(chance: random.Random) -> Iterator[bytes]:
-    """The cases that ended a service once, and then whatever else comes to mind."""
+def odd_requests(rng: random.Random) -> Iterator[bytes]:
+    """Yield requests that once crashed a service, then random ones."""
     yield b"HEAD /v1/status HTTP/1.1\r\nhost: x\r\n\r\n"
     yield f"GET /v1/status?{NINE_FIELDS} HTTP/1.1\r\nhost: x\r\n\r\n".encode()
     yield b"GET //[x HTTP/1.1\r\nhost: x\r\n\r\n"
     yield b"\n"
     yield b""
     while True:
-        method = chance.choice(("HEAD", "GET", "POST", "OPTIONS", "status"))
-        whole = f"{method} {chance.choice(TARGETS)} HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n".encode()
-        yield chance.choice((whole, whole[: chance.randrange(len(whole))], chance.randbytes(chance.randrange(1, 600))))
+        method = rng.choice(("HEAD", "GET", "POST", "OPTIONS", "status"))
+        whole = f"{method} {rng.choice(TARGETS)} HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n".encode()
+        yield rng.choice((whole, whole[: rng.randrange(len(whole))], rng.randbytes(rng.randrange(1, 600))))
 
 
-def ask(connect: Connect, request: bytes, *, resets: bool) -> None:
-    """Say something, and stay until the other end has let go of the connection; or tear it down at once."""
+def send_raw(connect: Connect, request: bytes, *, resets: bool) -> None:
+    """Send a request, then reset the connection or wait for the server to close it."""
     with suppress(OSError), connect() as connection:
         connection.sendall(request)
         if resets:
@@ -56,7 +56,7 @@ def ask(connect: Connect, request: bytes, *, resets: bool) -> None:
 
 
 @dataclass
-class Place:
+class Listeners:
     """The ports of one event, all of them open."""
 
     bar: Path
@@ -70,11 +70,11 @@ class Place:
     programs: list[Program]
 
     def plain(self, port: int) -> Connect:
-        return lambda: socket.create_connection((HERE, port), PATIENCE_S)
+        return lambda: socket.create_connection((HOST, port), PATIENCE_S)
 
     def tls(self, port: int, context: ssl.SSLContext) -> Connect:
         def connect() -> socket.socket:
-            plain = socket.create_connection((HERE, port), PATIENCE_S)
+            plain = socket.create_connection((HOST, port), PATIENCE_S)
             try:
                 return context.wrap_socket(plain)
             except OSError:
@@ -90,80 +90,66 @@ class Place:
         return connection
 
 
-def _made(*arguments: str | Path) -> None:
-    done = run(VENUE, *arguments)
-    assert done.returncode == 0, done.stderr
-
-
 @contextmanager
-def everything_open(directory: Path) -> Iterator[Place]:
-    event = directory / "event"
-    _made("init", event, "--name", "Test", "--zone", "north", "--per-tap-cap", "50")
-    for name, role in (("bar", "reader"), ("gate", "gateway"), ("books", "settlement")):
-        _made("enrol", name, "--role", role, "--venue", event, "--device", directory / name)
-    bar, gate, books = (directory / name for name in ("bar", "gate", "books"))
-    here = ("--listen", f"{HERE}:0", "--json")
-    nfc = ("--device", f"udp:{HERE}:{free_udp_port()}")
+def everything_open(directory: Path) -> Iterator[Listeners]:
+    event = create_office(directory / "event")
+    roles = {"bar": "reader", "gate": "gateway", "books": "settlement"}
+    bar, gate, books = (enrol(event, name, role) for name, role in roles.items())
+    here = ("--listen", f"{HOST}:0", "--json")
+    nfc = ("--device", f"udp:{HOST}:{free_udp_port()}")
     with ExitStack() as stack:
-        service = stack.enter_context(Program(SETTLEMENT, "run", "--dir", books, "--shop", "0", *here))
+        service = stack.enter_context(start_settlement(books, "--shop", "0"))
         office = stack.enter_context(Program(VENUE, "welcome", "--venue", event, "--no-mdns", *here))
         reader = stack.enter_context(Program(READER, "run", "--dir", bar, "--no-mdns", "--screen", "0", *nfc, *here))
-        said = {line["event"]: line["port"] for line in (reader.until("screen", "ready") for _ in range(2))}
-        ports = (
-            service.until("shop")["port"],
-            service.until("ready")["port"],
-            said["ready"],
-            said["screen"],
-            office.until("ready")["port"],
-        )
-        yield Place(bar, gate, books, *ports, [service, office, reader])
+        ports = (service.first("shop")["port"], port_of(service), port_of(reader), reader.first("screen")["port"])
+        yield Listeners(bar, gate, books, *ports, port_of(office), [service, office, reader])
 
 
 @pytest.fixture(scope="module")
-def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
+def listeners(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Listeners]:
     with everything_open(tmp_path_factory.mktemp("ports")) as made:
         yield made
 
 
 @pytest.mark.full
-def test_whatever_is_said_at_any_port_ends_that_connection_and_no_program(place: Place) -> None:
-    device = client_context(load_identity(place.gate))
-    ways: dict[str, Connect] = {
-        "settlement": place.tls(place.settlement, device),
-        "settlement, a stranger": place.plain(place.settlement),
-        "mesh": place.tls(place.mesh, device),
-        "mesh, a stranger": place.plain(place.mesh),
-        "office": place.tls(place.office, device_context()),
-        "office, a stranger": place.plain(place.office),
-        "page": place.plain(place.page),
-        "shop": place.plain(place.shop),
-        "status": place.status,
+def test_malformed_requests_stop_no_program(listeners: Listeners) -> None:
+    device = client_context(load_identity(listeners.gate))
+    connectors: dict[str, Connect] = {
+        "settlement": listeners.tls(listeners.settlement, device),
+        "settlement, a stranger": listeners.plain(listeners.settlement),
+        "mesh": listeners.tls(listeners.mesh, device),
+        "mesh, a stranger": listeners.plain(listeners.mesh),
+        "office": listeners.tls(listeners.office, device_context()),
+        "office, a stranger": listeners.plain(listeners.office),
+        "page": listeners.plain(listeners.page),
+        "shop": listeners.plain(listeners.shop),
+        "status": listeners.status,
     }
-    for name, connect in ways.items():
-        chance = random.Random(name)
-        for _, request in zip(range(FOR_EACH_WAY), odd_requests(chance), strict=False):
-            ask(connect, request, resets=chance.random() < 0.3)
-            ended = [program.stderr.read() for program in place.programs if program.process.poll() is not None]
+    for name, connect in connectors.items():
+        rng = random.Random(name)
+        for _, request in zip(range(REQUESTS_PER_LISTENER), odd_requests(rng), strict=False):
+            send_raw(connect, request, resets=rng.random() < 0.3)
+            ended = [program.stderr.read() for program in listeners.programs if program.process.poll() is not None]
             assert not ended, (name, request, ended)
-    assert_all_serve(place)
+    assert_all_serve(listeners)
 
 
-def assert_all_serve(place: Place) -> None:
-    other = client_context(load_identity(place.books))
-    with closing(http.client.HTTPSConnection(HERE, place.settlement, context=other, timeout=PATIENCE_S)) as books:
+def assert_all_serve(listeners: Listeners) -> None:
+    other = client_context(load_identity(listeners.books))
+    with closing(http.client.HTTPSConnection(HOST, listeners.settlement, context=other, timeout=PATIENCE_S)) as books:
         books.request("GET", "/v1/status")
         assert json.loads(books.getresponse().read())["service"] == "books"
-    with closing(http.client.HTTPConnection(HERE, place.shop, timeout=PATIENCE_S)) as shop:
+    with closing(http.client.HTTPConnection(HOST, listeners.shop, timeout=PATIENCE_S)) as shop:
         shop.request("DELETE", "/v1/orders/1")
         assert shop.getresponse().status == 401
-    with closing(http.client.HTTPConnection(HERE, place.page, timeout=PATIENCE_S)) as page:
+    with closing(http.client.HTTPConnection(HOST, listeners.page, timeout=PATIENCE_S)) as page:
         page.request("GET", "/")
         assert b"<html" in page.getresponse().read()
-    with connect_status(place.bar, PATIENCE_S) as status:
+    with connect_status(listeners.bar, PATIENCE_S) as status:
         assert status.request()["event"] == "status"
-    with place.tls(place.mesh, other)() as link:
+    with listeners.tls(listeners.mesh, other)() as link:
         assert link.recv(1), "a bar greets whoever is of its event"
-    with place.tls(place.office, device_context())() as joining:
+    with listeners.tls(listeners.office, device_context())() as joining:
         assert isinstance(joining, ssl.SSLSocket) and joining.getpeercert(binary_form=True)
 
 
@@ -177,11 +163,13 @@ def assert_all_serve(place: Place) -> None:
         ("GET /v1/runs", 405, "POST"),
     ],
 )
-def test_settlement_answers_as_http_wants_it(place: Place, request_line: str, status: int, allow: str | None) -> None:
-    context = client_context(load_identity(place.gate))
+def test_settlement_responses_conform_to_http(
+    listeners: Listeners, request_line: str, status: int, allow: str | None
+) -> None:
+    context = client_context(load_identity(listeners.gate))
     method, target = request_line.split()
     with closing(
-        http.client.HTTPSConnection(HERE, place.settlement, context=context, timeout=PATIENCE_S)
+        http.client.HTTPSConnection(HOST, listeners.settlement, context=context, timeout=PATIENCE_S)
     ) as connection:
         connection.request(method, target)
         answer = connection.getresponse()

@@ -1,9 +1,8 @@
-"""docs/OPERATING.md, done as it is written: each machine is a network namespace on one switch, its blocks run in order.
+"""Run the code blocks of docs/OPERATING.md in order, with one network namespace per machine.
 
-A fence's first word says what a block is: `sh MACHINE` commands that end, `sh MACHINE running` one that is left
-running, `typed MACHINE` lines for what runs there, `stop MACHINE...` Ctrl-C. What the page cannot have is put in: the
-code that was printed for the machine, an emulated wristband, and a directory of the test's own for /var/lib/tapmesh and
-/media/stick.
+A block's info string gives its type: `sh MACHINE` runs to completion, `sh MACHINE running` keeps running, `typed
+MACHINE` is input for that program, and `stop MACHINE...` is Ctrl-C. The test supplies join codes, an emulated wristband
+and temporary directories for /var/lib/tapmesh and /media/stick.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ ANSWERS: Final = {
     "cash": "change EUR 7.25",
     "count": f"DIFFERENCE{'0.00':>19}",
 }
-"""To what is typed at a register and needs no wristband."""
+"""Expected responses to the orders that need no wristband."""
 _FENCE: Final = re.compile(
     r"^```(?P<what>sh|typed|stop) (?P<words>[^\n]+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )
@@ -56,14 +55,13 @@ _FENCE: Final = re.compile(
 class Block:
     """One block of the page."""
 
-    what: str
+    kind: str
     machines: tuple[str, ...]
     running: bool
     text: str
 
 
 def blocks() -> list[Block]:
-    """What the page says to do, in order."""
     found = []
     for match in _FENCE.finditer(MANUAL):
         *machines, last = match["words"].split()
@@ -73,7 +71,7 @@ def blocks() -> list[Block]:
 
 
 class Terminal:
-    """One command that was left running: its lines, and a keyboard."""
+    """A running command with line-based input and output."""
 
     def __init__(self, command: list[str], cwd: Path, environment: dict[str, str]) -> None:
         self.process = subprocess.Popen(
@@ -98,7 +96,7 @@ class Terminal:
         self._lines.put("")
 
     def until(self, *words: str) -> str:
-        """The next line with one of these words in it."""
+        """Return the next line that contains one of these phrases."""
         while True:
             line = self._lines.get(timeout=PATIENCE_S)
             self.seen.append(line)
@@ -112,7 +110,7 @@ class Terminal:
         self.process.stdin.flush()
 
     def interrupt(self) -> int:
-        """Ctrl-C, and how it ended."""
+        """Send SIGINT, and return the exit code."""
         self.process.send_signal(signal.SIGINT)
         return self.process.wait(timeout=PATIENCE_S)
 
@@ -127,7 +125,7 @@ class Terminal:
 
 
 @dataclass
-class Place:
+class Machines:
     """Machines on one switch, their directories, and what runs on them."""
 
     ip: str
@@ -135,42 +133,31 @@ class Place:
     run_id: str = field(default_factory=lambda: secrets.token_hex(3))
     terminals: dict[str, Terminal] = field(default_factory=dict)
     codes: dict[str, str] = field(default_factory=dict)
-    """By the name that each is for, as the office printed them."""
+    """Join codes by device name."""
     printed: list[str] = field(default_factory=list)
 
     def namespace(self, machine: str) -> str:
         return f"tapmesh-{self.run_id}-{machine}"
 
-    def do(self, *arguments: str) -> None:
+    def run_ip(self, *arguments: str) -> None:
         done = subprocess.run([self.ip, *arguments], check=False, capture_output=True, text=True)
         assert done.returncode == 0, f"ip {' '.join(arguments)}: {done.stderr}"
 
     def build(self) -> None:
         switch = self.namespace("switch")
-        self.do("netns", "add", switch)
-        self.do("-n", switch, "link", "add", "switch", "type", "bridge")
-        self.do("-n", switch, "link", "set", "switch", "up")
+        self.run_ip("netns", "add", switch)
+        self.run_ip("-n", switch, "link", "add", "switch", "type", "bridge")
+        self.run_ip("-n", switch, "link", "set", "switch", "up")
         for number, (machine, address) in enumerate(ADDRESSES.items()):
             there, here = self.namespace(machine), f"port{number}"
-            self.do("netns", "add", there)
-            self.do(
-                "link",
-                "add",
-                f"tm{self.run_id}{number}",
-                "netns",
-                there,
-                "type",
-                "veth",
-                "peer",
-                "name",
-                here,
-                "netns",
-                switch,
+            self.run_ip("netns", "add", there)
+            self.run_ip(
+                *f"link add tm{self.run_id}{number} netns {there} type veth peer name {here} netns {switch}".split()
             )
-            self.do("-n", switch, "link", "set", here, "master", "switch", "up")
-            self.do("-n", there, "address", "add", f"{address}/24", "dev", f"tm{self.run_id}{number}")
-            self.do("-n", there, "link", "set", f"tm{self.run_id}{number}", "up")
-            self.do("-n", there, "link", "set", "lo", "up")
+            self.run_ip("-n", switch, "link", "set", here, "master", "switch", "up")
+            self.run_ip("-n", there, "address", "add", f"{address}/24", "dev", f"tm{self.run_id}{number}")
+            self.run_ip("-n", there, "link", "set", f"tm{self.run_id}{number}", "up")
+            self.run_ip("-n", there, "link", "set", "lo", "up")
             (self.directory / machine / "var").mkdir(parents=True)
         (self.directory / "stick").mkdir()
 
@@ -193,14 +180,14 @@ class Place:
             "TAPMESH_DEVICE": f"udp:127.0.0.1:{NFC_PORT}",
         }
 
-    def put_in(self, machine: str, text: str) -> str:
-        """The page's text with what only this run knows."""
+    def substitute(self, machine: str, text: str) -> str:
+        """Substitute this run's directories and join code."""
         text = text.replace("/var/lib/tapmesh", str(self.directory / machine / "var"))
         text = text.replace("/media/stick", str(self.directory / "stick"))
         return text.replace("tapmesh join CODE", f"tapmesh join {self.codes.get(NAMES.get(machine, ''), 'CODE')}")
 
-    def carry_out(self, block: Block) -> None:
-        match block.what:
+    def execute(self, block: Block) -> None:
+        match block.kind:
             case "sh" if block.running:
                 self.start(block.machines[0], block.text)
             case "sh":
@@ -213,10 +200,10 @@ class Place:
                 for machine in block.machines:
                     self.terminals.pop(machine).close()
             case _:
-                raise AssertionError(block.what)
+                raise AssertionError(block.kind)
 
     def run(self, machine: str, text: str) -> None:
-        script = self.put_in(machine, text)
+        script = self.substitute(machine, text)
         done = subprocess.run(
             self.command(machine, script),
             check=False,
@@ -232,7 +219,7 @@ class Place:
         self.codes.update({name: code for code, name in found})
 
     def start(self, machine: str, text: str) -> None:
-        command = self.command(machine, f"exec {self.put_in(machine, text)}")
+        command = self.command(machine, f"exec {self.substitute(machine, text)}")
         terminal = Terminal(command, self.directory / machine, self.environment(machine))
         self.terminals[machine] = terminal
         terminal.until("READY")
@@ -262,9 +249,9 @@ class Place:
 
 
 @contextmanager
-def place(ip: str, directory: Path) -> Iterator[Place]:
-    """The machines of the page, removed again whatever happens."""
-    made = Place(ip, directory)
+def place(ip: str, directory: Path) -> Iterator[Machines]:
+    """Yield the manual's machines, and remove them afterwards."""
+    made = Machines(ip, directory)
     (directory / "bin").mkdir()
     command = directory / "bin" / "tapmesh"
     code = "from mesh.cli import main; main(prog_name='tapmesh')"
@@ -280,14 +267,14 @@ def place(ip: str, directory: Path) -> Iterator[Place]:
 @pytest.mark.long
 @pytest.mark.proves("M1", "M6", "S2.6")
 @pytest.mark.full
-def test_night_goes_as_the_page_says_from_unpacking_to_closing(
+def test_manual_runs_from_setup_to_closing(
     tmp_path: Path, require_program: Callable[[str], str], require_system: Callable[[bool, str], None]
 ) -> None:
     ip = require_program("ip")
     require_system(_may_make_namespaces(ip), "this user may not make network namespaces (root may)")
     with place(ip, tmp_path) as machines:
         for block in blocks():
-            machines.carry_out(block)
+            machines.execute(block)
     printed = "\n".join(machines.printed)
     assert printed.count("\nREADY\n") == 2
     assert "4 codes for 4 devices" in printed
@@ -298,7 +285,7 @@ def test_night_goes_as_the_page_says_from_unpacking_to_closing(
     assert "every signature, role and link holds" in printed
 
 
-def test_page_has_something_for_every_machine_and_no_block_is_passed_over() -> None:
+def test_manual_covers_every_machine_and_no_block_is_skipped() -> None:
     assert sorted(PAGES) == sorted((DOCS / "operating").iterdir())
     assert {machine for block in blocks() for machine in block.machines} == set(ADDRESSES)
     fences = re.findall(r"^```(\S.*)$", MANUAL, re.MULTILINE)

@@ -7,37 +7,33 @@ import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
 from tests.ondisk.event import wait_until
-from tests.programs import run
-from tests.system.bars import clone, enrol, make_venue, open_all
+from tests.programs import run, run_ok
+from tests.system.bars import clone, enrol_bar, make_venue, open_all
+from tests.system.commands import GATEWAY, SETTLEMENT, TAPMESH
+from tests.system.deployment import enrol, ledger_report, load_bootstrap_bundle
 from tests.system.lan import INTERFACE
 from tests.system.postgres import postgres
-from tests.system.test_phones import SETTLEMENT, open_bar, phone, says
+from tests.system.test_phones import open_bar, phone, until_headline
 from tests.system.wristbands import until_gone
 
 __all__ = ["phone"]
 LEDGER = "127.0.0.1:7443"
 
 
-def tapmesh(*arguments):
-    done = run("mesh.cli:main", *arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
 def present(bar, wristband, *orders):
     """Hold a wristband to a reader for these orders, and return the last outcome."""
-    bar.hold(wristband)
+    bar.present(wristband)
     for order in orders[:-1]:
         bar.pay(order)
     bar.order(orders[-1])
     outcome = bar.outcome()
-    bar.take_away()
+    bar.remove_wristband()
     until_gone(bar.running)
     return outcome
 
 
 def is_acknowledged(bar):
-    logs = json.loads(run("mesh.cli:main", "status", bar.directory, "--json").stdout)["own"]["logs"]
+    logs = json.loads(run(TAPMESH, "status", bar.directory, "--json").stdout)["own"]["logs"]
     return all(log["receipt_seq"] == log["head_seq"] for log in logs if log["lane"] == "MONEY")
 
 
@@ -48,17 +44,17 @@ class Festival:
         self.programs, self.directory, self.phone, self.database = programs, directory, phone, database
         self.venue = make_venue(directory / "venue", "Riverside")
         self.stolen, self.near, self.far = (
-            enrol(self.venue, lan.host(name, zone), directory, programs)
+            enrol_bar(self.venue, lan.host(name, zone), directory, programs)
             for name, zone in (("stolen till", "outside"), ("main bar", "main"), ("far bar", "far"))
         )
         for name in ("gateway", "settlement"):
-            tapmesh("venue", "enrol", name, "--role", name, "--venue", self.venue, "--device", directory / name)
+            enrol(self.venue, name, name)
         self.gate = lan.host("gate", "main")
         self.gate.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
         self.start_ledger()
         upstreams = ("--upstream", f"https://{LEDGER}", "--upstream", database.address())
         options = ("--dir", directory / "gateway", *upstreams, "--json", "--until-eof", "--phones")
-        programs.enter_context(self.gate.program("gateway.cli:gateway", "run", *options)).until("phones")
+        programs.enter_context(self.gate.program(GATEWAY, "run", *options)).until("phones")
         open_all([self.near, self.stolen])
         open_bar(self.far)
         phone.walk("main")
@@ -76,10 +72,6 @@ class Festival:
             path.unlink()
         shutil.copy(backup, self.directory / "settlement" / "settlement.db")
         self.start_ledger()
-
-    def tell_main_zone(self, file_name):
-        tapmesh("venue", "starter", "--venue", self.venue, "--out", self.directory / file_name)
-        tapmesh("device", "load", self.directory / file_name, "--dir", self.near.directory)
 
     def visit(self, zone):
         self.phone.walk(zone)
@@ -110,24 +102,24 @@ class Festival:
         assert (declined["event"], declined.get("reason")) == ("red", "older_state"), step
 
         self.sell(self.far, original)
-        says(self.page, "TO THE GATE")
+        until_headline(self.page, "TO THE GATE")
         self.finish_exchange()
         self.page.picture(self.directory / f"{step}-carrying.png")
         assert not is_acknowledged(self.far)
         self.visit("main")
-        says(self.page, "ARRIVED")
+        until_headline(self.page, "ARRIVED")
         self.finish_exchange()
         self.visit("far")
         assert is_acknowledged(self.far), step
-        says(self.page, "ARRIVED")
+        until_headline(self.page, "ARRIVED")
         self.page.picture(self.directory / f"{step}-arrived.png")
 
-        books = json.loads(tapmesh("settlement", "show", "--dir", self.directory / "settlement", "--json"))
+        books = ledger_report(self.directory / "settlement")
         assert (books["sales_minor"], books["balanced"]) == (sum(self.sales.values()), True), step
         taps = len(self.near.paid | self.far.paid)
         wait_until(lambda: self.database.count_taps() >= taps)
         assert self.database.count_taps() == books["taps"] == taps, step
-        rows = self.database.does("SELECT amount FROM tapmesh_tap WHERE account = 'sales' ORDER BY amount")
+        rows = self.database.execute("SELECT amount FROM tapmesh_tap WHERE account = 'sales' ORDER BY amount")
         assert [amount for (amount,) in rows] == list(self.sales.values()), step
 
 
@@ -138,19 +130,19 @@ def test_sales_settle_once_and_clones_are_declined_after_each_action(place, prog
     with postgres(require_program) as database, database.replica() as replica:
         festival = Festival(place, programs, tmp_path, phone, database)
 
-        tapmesh("venue", "revoke", "stolen till", "--venue", festival.venue, "--out", tmp_path / "revocation")
-        festival.tell_main_zone("revoked.starter")
+        run_ok(TAPMESH, "venue", "revoke", "stolen till", "--venue", festival.venue, "--out", tmp_path / "revocation")
+        load_bootstrap_bundle(festival.venue, festival.near.directory)
         festival.check("revoked")
         assert present(festival.stolen, tmp_path / "forged", "topup 50.00")["event"] == "green"
         festival.stolen.kill()
         declined = present(festival.far, tmp_path / "forged", "sale 5.00")
         assert (declined["event"], declined.get("reason")) == ("red", "unvouched")
-        tapmesh("settlement", "backup", tmp_path / "backup.db", "--dir", tmp_path / "settlement")
+        run_ok(TAPMESH, "settlement", "backup", tmp_path / "backup.db", "--dir", tmp_path / "settlement")
         replica.lag()  # The backup and the replica lack every sale from here on.
 
         for _ in range(2):
-            tapmesh("venue", "rotate-bundle-key", "--venue", festival.venue)
-        festival.tell_main_zone("rotated.starter")
+            run_ok(TAPMESH, "venue", "rotate-bundle-key", "--venue", festival.venue)
+        load_bootstrap_bundle(festival.venue, festival.near.directory)
         festival.check("rotated")
         assert festival.page.run("[...carried.values()].filter(piece => piece.urgent).length") == 3
 

@@ -4,17 +4,18 @@ import shutil
 
 import pytest
 
-from tests.ondisk.event import LISTEN, Event
+from tests.ondisk.event import Event
+from tests.system.deployment import LISTEN, create_office, enrol
 
 
 @pytest.mark.full
 def test_lone_bar_gets_online_authorisation_and_renews_its_limits_after_a_restore(tmp_path):
     office, home = ("--venue", tmp_path / "office"), tmp_path / "settlement"
     with Event(tmp_path) as event:
-        event.run("venue", "init", office[1], "--name", "Hotspot", "--zone", "field", "--per-tap-cap", "50")
+        create_office(office[1], zone="field")
         event.run("venue", "limits", *office, "--ceiling", "20")
-        event.run("venue", "enrol", "settlement", "--role=settlement", *office, "--device", home)
-        event.run("venue", "enrol", "Bar", "--role=reader", "--role=till", *office, "--device", tmp_path / "bar")
+        enrol(office[1], "settlement", "settlement")
+        enrol(office[1], "Bar", "reader", "till")
         event.run("wristband", "new", tmp_path / "guest")
         service, ready = event.start("settlement", "settlement", *LISTEN)
         links = (f"--upstream={ready['address']}", f"--device=udp:127.0.0.1:{event.nfc_port}")

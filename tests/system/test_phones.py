@@ -1,12 +1,11 @@
-"""A phone that walks: real readers in zones that cannot hear each other, one address in each, and a real browser.
+"""A real browser carries entries between real readers in disconnected zones.
 
-Each zone is a network of its own with 192.168.84.1 in it, as access points give it. Tests on 127.0.0.1 would flatter:
-there a browser treats plain http as secure.
+Each zone is a separate network with its access point at 192.168.84.1. Loopback would hide faults, because browsers
+treat it as a secure context.
 """
 
 from __future__ import annotations
 
-import json
 import random
 import shutil
 from collections.abc import Callable, Iterator
@@ -19,15 +18,16 @@ import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
 from tests.chromium import Chromium, Page
-from tests.programs import run
-from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, held, make_venue, stop, taps_held
+from tests.programs import run, run_ok
+from tests.system.bars import Bar, clone, enrol_bar, make_venue, stop, stored_logs, stored_tap_ids
+from tests.system.commands import GATEWAY, SETTLEMENT, VENUE
+from tests.system.deployment import enrol, ledger_report, load_bootstrap_bundle
 from tests.system.lan import INTERFACE, Host, Lan
 from tests.system.processes import status
 from tests.system.shop import Shop, shop
 
 PAGE: Final = f"http://{ACCESS_POINT[0]}/"
 PHONE: Final = (390, 844)
-SETTLEMENT: Final = "gateway.settlement.cli:settlement"
 WALKS: Final = 20
 PLACES: Final = {"north": "bar north", "south": "bar south", "gate": "gateway"}
 DAMAGE: Final = """
@@ -41,7 +41,7 @@ inStore('readonly', at => at('parcels').getAllKeys()).then(async keys => {
 
 @dataclass
 class Phone:
-    """A browser in somebody's pocket. Its profile outlives it."""
+    """A staff phone's browser, whose profile survives restarts."""
 
     host: Host
     place: Lan
@@ -55,11 +55,11 @@ class Phone:
         return self.stack.enter_context(browser).open(PAGE, *PHONE)
 
     def kill(self) -> None:
-        """As when the system needs its memory."""
+        """Kill the browser, as a phone does under memory pressure."""
         self.stack.close()
 
     def walk(self, zone: str = "") -> None:
-        """Out of reach, and into the next zone if there is one."""
+        """Leave the current network, and join `zone` if given."""
         self.place.cut(self.host)
         # A phone forgets hardware addresses when it changes Wi-Fi. The kernel may not notice so short a loss of link.
         self.host.namespace.ip(f"neighbour flush dev {INTERFACE}")
@@ -77,56 +77,52 @@ def phone(place: Lan, require_program: Callable[[str], str], tmp_path: Path) -> 
 
 
 def open_bar(bar: Bar) -> None:
-    """A reader whose board is an access point too."""
+    """Start a reader that is also an access point."""
     bar.host.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
     start_reader(bar)
 
 
 def start_reader(bar: Bar) -> None:
-    device = f"udp:127.0.0.1:{NFC_PORT}"
-    options = ("--dir", bar.directory, "--device", device, "--json", "--until-eof", "--phones")
-    bar.reader = bar.stack.enter_context(bar.host.program(READER, "run", *options))
+    bar.open("--phones")
     bar.running.until("phones")
 
 
-def says(page: Page, word: str) -> None:
+def until_headline(page: Page, word: str) -> None:
     page.until(f"element('#word').textContent === {word!r}")
 
 
 @pytest.fixture
 def bars(place: Lan, programs: ExitStack, tmp_path: Path) -> list[Bar]:
-    """One in each of two zones; no cable joins them."""
+    """One bar in each of two disconnected zones."""
     venue = make_venue(tmp_path / "venue", "Riverside")
-    made = [enrol(venue, place.host(f"bar {zone}", zone), tmp_path, programs) for zone in ("north", "south")]
+    made = [enrol_bar(venue, place.host(f"bar {zone}", zone), tmp_path, programs) for zone in ("north", "south")]
     for bar in made:
         open_bar(bar)
     return made
 
 
 @pytest.mark.proves("C6")
-def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
-    bars: list[Bar], phone: Phone, tmp_path: Path
-) -> None:
+def test_clone_is_declined_in_the_next_zone_after_a_phone_visit(bars: list[Bar], phone: Phone, tmp_path: Path) -> None:
     north, south = bars
-    north.hold(north.own_wristband)
+    north.present(north.own_wristband)
     north.pay("topup 20.00")
     copy = clone(north.own_wristband, tmp_path / "copy")
     north.pay("sale 6.50")
 
     phone.walk("north")
     page = phone.open()
-    says(page, "TO THE GATE")
+    until_headline(page, "TO THE GATE")
     assert page.run("element('#sum').textContent") == "26.50"
     assert north.running.until("carried")["bars"] == ["bar north"]
     phone.walk()
-    says(page, "No bar near")
+    until_headline(page, "No bar near")
     phone.kill()
 
     phone.walk("south")
     page = phone.open()
     page.until("here?.place === 'bar south' && state === here.state")
-    assert north.paid <= taps_held(south), "a parcel is acknowledged only once it is stored"
-    south.hold(copy)
+    assert north.paid <= stored_tap_ids(south), "a parcel is acknowledged only once it is stored"
+    south.present(copy)
     south.order("sale 5.00")
     declined = south.outcome()
     assert declined["event"] == "red", "the original paid in the north, and the phone brought word of it"
@@ -136,25 +132,25 @@ def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
 @pytest.mark.full
 def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
     north, _ = bars
-    north.hold(north.own_wristband)
+    north.present(north.own_wristband)
     north.pay("topup 20.00")
     stop([north])  # After a restart no telemetry is pending, so no new entry prompts the phone to ask again.
     start_reader(north)
     phone.walk("north")
-    says(phone.open(), "TO THE GATE")
+    until_headline(phone.open(), "TO THE GATE")
     assert north.running.until("carried")["bars"] == ["bar north"]
 
 
 @pytest.mark.full
-def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars: list[Bar], phone: Phone) -> None:
+def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list[Bar], phone: Phone) -> None:
     north, south = bars
-    north.hold(north.own_wristband)
+    north.present(north.own_wristband)
     north.pay("topup 20.00")
     phone.walk("north")
     page = phone.open()
-    says(page, "TO THE GATE")
+    until_headline(page, "TO THE GATE")
     phone.walk()
-    says(page, "No bar near")
+    until_headline(page, "No bar near")
     page.run(
         "inStore('readonly', at => at('parcels').getAllKeys()).then(keys => Promise.all(keys.map(async key => {"
         "  const parcel = new Uint8Array(await get('parcels', key)); parcel[parcel.length - 9] ^= 1;"
@@ -172,58 +168,57 @@ def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars:
     page.until("here?.place === 'bar south' && state === here.state")
     assert status(south.running)["entries"] == before
     phone.walk("north")
-    says(page, "TO THE GATE")
+    until_headline(page, "TO THE GATE")
     phone.walk("south")
     done_at(page, "south")
-    assert north.paid <= taps_held(south)
+    assert north.paid <= stored_tap_ids(south)
 
 
 # -- A whole evening ------------------------------------------------------------------------------------------------
 
 
 def open_gate(place: Lan, venue: Path, directory: Path, programs: ExitStack) -> Shop:
-    """A gateway, the settlement service and a shop's backend on one machine, in reach of nobody but phones."""
+    """Start a gateway, the settlement service and a backend on a host that only phones can reach."""
     host = place.host("gate", "gate")
     host.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
     for name in ("gateway", "settlement"):
-        done = run(VENUE, "enrol", name, "--role", name, "--venue", venue, "--device", directory / name)
-        assert done.returncode == 0, done.stderr
+        enrol(venue, name, name)
     service = host.program(SETTLEMENT, "run", "--dir", directory / "settlement", "--listen", "127.0.0.1:7443", "--json")
     programs.enter_context(service).until("ready")
-    secret = run("gateway.cli:gateway", "secret", "--dir", directory / "gateway").stdout.strip()
+    secret = run(GATEWAY, "secret", "--dir", directory / "gateway").stdout.strip()
     backend = programs.enter_context(shop(directory, secret, host.namespace.inside))
     backend.open()
     upstreams = ("--upstream", "https://127.0.0.1:7443", "--upstream", backend.address)
     options = ("--dir", directory / "gateway", *upstreams, "--json", "--until-eof")
-    gateway = programs.enter_context(host.program("gateway.cli:gateway", "run", *options, "--phones"))
+    gateway = programs.enter_context(host.program(GATEWAY, "run", *options, "--phones"))
     gateway.until("phones")
     return backend
 
 
 def done_at(page: Page, zone: str) -> None:
-    """The phone has handed over and taken all that there is at this place."""
+    """Wait until the phone has finished its exchange in this zone."""
     page.until(f"here?.place === {PLACES[zone]!r} && state === here.state && !transfers.length")
 
 
 @pytest.mark.soak
 @pytest.mark.proves("C6")
-def test_money_of_cut_off_bars_arrives_whatever_befalls_the_phone(
+def test_offline_sales_settle_despite_phone_faults(
     bars: list[Bar], phone: Phone, place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
     north, south = bars
     backend = open_gate(place, tmp_path / "venue", tmp_path, programs)
     for bar in bars:
-        bar.hold(bar.own_wristband)
+        bar.present(bar.own_wristband)
         bar.pay("topup 50.00")
     copy, sold = clone(north.own_wristband, tmp_path / "copy"), 0
     north.pay("sale 0.70")
-    chance, page = random.Random(18), phone.open()
+    rng, page = random.Random(18), phone.open()
     for walk in range(WALKS):
-        zone = chance.choice(list(PLACES))
+        zone = rng.choice(list(PLACES))
         phone.walk(zone)
         page.until(f"here?.place === {PLACES[zone]!r}")
         match walk % 5:
-            case 1:  # The system needs its memory while it takes or hands over.
+            case 1:  # The browser is killed during an exchange.
                 phone.kill()
                 page = phone.open()
             case 3:
@@ -239,13 +234,12 @@ def test_money_of_cut_off_bars_arrives_whatever_befalls_the_phone(
         phone.walk(zone)
         done_at(page, zone)
 
-    south.hold(copy)
+    south.present(copy)
     south.order("sale 5.00")
     assert south.outcome()["event"] == "red", "the original was used in the north since it was copied"
     phone.walk("gate")
-    says(page, "ARRIVED")
-    show = run(SETTLEMENT, "show", "--dir", tmp_path / "settlement", "--json")
-    books = json.loads(show.stdout)
+    until_headline(page, "ARRIVED")
+    books = ledger_report(tmp_path / "settlement")
     assert books["sales_minor"] == sold + 70
     assert books["balanced"] and not books["set_aside"]
     while backend.accounts()["sales"] < sold + 70:
@@ -261,19 +255,17 @@ def test_money_of_cut_off_bars_arrives_whatever_befalls_the_phone(
 def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, phone, tmp_path):
     north, south = bars
     for _ in range(2):
-        assert run(VENUE, "rotate-bundle-key", "--venue", tmp_path / "venue").returncode == 0
-    assert run(VENUE, "starter", "--venue", tmp_path / "venue", "--out", tmp_path / "news").returncode == 0
-    assert run("mesh.cli:main", "device", "load", tmp_path / "news", "--dir", north.directory).returncode == 0
-    north.running.type("float 100")
-    north.running.until("drawer")
+        run_ok(VENUE, "rotate-bundle-key", "--venue", tmp_path / "venue")
+    load_bootstrap_bundle(tmp_path / "venue", north.directory)
+    north.running.request("float 100", "drawer")
     phone.walk("north")
     page = phone.open()
-    says(page, "TO THE GATE")  # A drawer record is reason enough.
+    until_headline(page, "TO THE GATE")  # A drawer record is reason enough.
     page.picture(tmp_path / "drawer.png")
     page.until("[...carried.values()].filter(piece => piece.urgent).length === 2")
     done_at(page, "north")
     phone.walk()
-    says(page, "No bar near")
+    until_headline(page, "No bar near")
     name = page.run("moneyChunks()[0].name")
     page.run(f"""(async () => {{
       const parcel = new Uint8Array(await get('parcels', [venue, {name!r}]));
@@ -290,12 +282,12 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
     for zone in ("north", "south"):
         phone.walk(zone)
         done_at(page, zone)
-    assert name.split(".")[0] in held(south)
+    assert name.split(".")[0] in stored_logs(south)
 
     # The phone was told "settled", but devices no longer have a valid acknowledgement, as after a ledger restore.
     phone.walk()
-    says(page, "No bar near")
+    until_headline(page, "No bar near")
     page.run(f"mark({name!r}, {{ open: false, safe: true, gate: true }})")
-    says(page, "ARRIVED")
+    until_headline(page, "ARRIVED")
     phone.walk("south")
-    says(page, "TO THE GATE")
+    until_headline(page, "TO THE GATE")

@@ -1,4 +1,4 @@
-"""A device whose log key is in a token (SoftHSM): made there, used by every program, and never anywhere else."""
+"""Devices whose log key is generated in a PKCS #11 token (SoftHSM) and never leaves it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -20,19 +21,17 @@ from mesh.core.certificate import parse_device_certificate, parse_venue_root
 from mesh.core.entry import verify_signature
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
-from tests.programs import TREE, Line, Program, free_udp_port, run
-from tests.system.wristbands import until_gone
+from tests.programs import TREE, Line, Program, run, run_ok, unwrap
+from tests.system.commands import DEVICE, JOIN, LOG, VENUE
+from tests.system.deployment import Reader, create_office
 
-VENUE, DEVICE, LOG = "mesh.commands.venue:venue", "mesh.commands.device:device", "mesh.commands.log:log"
-JOIN = "mesh.commands.join:join"
-READER, WRISTBAND = "reader.cli:reader", "reader.cli_wristband:wristband"
 LIBRARIES: Final = ("softhsm/libsofthsm2.so", "*/softhsm/libsofthsm2.so", "*/libsofthsm2.so", "pkcs11/libsofthsm2.so")
 PIN: Final = "493817"
 LABEL: Final = "bar-a"
 
 
 class Hsm:
-    """A SoftHSM of this test alone, with one token, and the PIN in a file."""
+    """A private SoftHSM with one token and a PIN file."""
 
     def __init__(self, directory: Path, utility: str, library: Path) -> None:
         self.directory, self.utility, self.library = directory, utility, library
@@ -55,10 +54,10 @@ class Hsm:
     def uri(self) -> str:
         return f"pkcs11:token={LABEL}?module-path={self.library}&pin-source={self.pin_file}"
 
-    def take_out(self) -> None:
+    def remove_token(self) -> None:
         self.tokens.rename(self.directory / "in somebody's pocket")
 
-    def put_back(self) -> None:
+    def insert_token(self) -> None:
         (self.directory / "in somebody's pocket").rename(self.tokens)
 
 
@@ -72,19 +71,18 @@ def hsm(tmp_path: Path, require_program: Callable[[str], str], monkeypatch: pyte
 
 
 class Office:
-    """A venue that enrols one device by its token, once; tests get copies of both, as they were then."""
+    """An office that enrols one device once. Each test gets a fresh copy of the device and its token."""
 
     def __init__(self, directory: Path) -> None:
         self.event, self._enrolled = directory / "event", directory / "enrolled"
-        options = ("--name", "Test", "--zone", "north", "--per-tap-cap", "50")
-        must(VENUE, "init", self.event, *options)
+        create_office(self.event)
 
     def enrol(self, directory: Path, name: str, hsm: Hsm) -> None:
         answer, roles = directory.with_name("answer"), ("--role", "reader", "--role", "till")
-        must(DEVICE, "request", "--dir", directory, "--name", name, "--signer", hsm.uri)
+        run_ok(DEVICE, "request", "--dir", directory, "--name", name, "--signer", hsm.uri)
         request = directory / "request.cbor"
-        must(VENUE, "enrol", name, *roles, "--venue", self.event, "--request", request, "--out", answer)
-        must(DEVICE, "accept", answer, "--dir", directory)
+        run_ok(VENUE, "enrol", name, *roles, "--venue", self.event, "--request", request, "--out", answer)
+        run_ok(DEVICE, "accept", answer, "--dir", directory)
 
     def copy(self, directory: Path, hsm: Hsm) -> None:
         """Put the enrolled device into `directory` and its token into `hsm`."""
@@ -102,45 +100,24 @@ class Office:
         address.write_text(f"{replace(uri, pin_source=hsm.pin_file)}\n", encoding="utf-8")
 
 
-def must(command: str, *arguments: str | Path) -> str:
-    done = run(command, *arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
 @pytest.fixture(scope="module")
 def office(tmp_path_factory: pytest.TempPathFactory) -> Office:
     return Office(tmp_path_factory.mktemp("office"))
 
 
-class Bar:
-    """One device enrolled by its token, and the programs that ran on it."""
+class TokenReader(Reader):
+    """A reader whose log key is in a token."""
 
-    def __init__(self, directory: Path, hsm: Hsm) -> None:
-        self.directory, self.hsm, self.port = directory, hsm, free_udp_port()
-        self.band = directory.with_name("band")
-        self.running: list[Program] = []
-
-    def reader(self) -> Program:
-        device = f"udp:127.0.0.1:{self.port}"
-        alone = ("--no-mdns", "--listen", "127.0.0.1:0", "--json")
-        program = Program(READER, "run", "--dir", self.directory, "--device", device, *alone)
-        self.running.append(program)
-        program.until("ready")
-        return program
-
-    def wristband(self) -> Program:
-        program = Program(WRISTBAND, "run", "--port", str(self.port), "--image", self.band, "--json")
-        self.running.append(program)
-        program.until("ready")
-        return program
+    def __init__(self, directory: Path, stack: ExitStack, hsm: Hsm) -> None:
+        super().__init__(directory, stack)
+        self.hsm, self.band = hsm, directory.with_name("band")
 
     def show(self) -> subprocess.CompletedProcess[str]:
-        """The smallest command that needs the whole device."""
+        """Run the cheapest command that loads the device's keys."""
         return run(DEVICE, "show", "--dir", self.directory)
 
     def python(self, code: str) -> subprocess.CompletedProcess[str]:
-        """A program of its own: a PKCS #11 library reads its settings once in a process."""
+        """Run code in a new process, because a PKCS #11 library reads its settings only once."""
         return subprocess.run(
             [sys.executable, "-c", code, str(self.directory)],
             capture_output=True,
@@ -151,36 +128,30 @@ class Bar:
 
 
 @pytest.fixture
-def bar(tmp_path: Path, office: Office, hsm: Hsm) -> Iterator[Bar]:
+def bar(tmp_path: Path, office: Office, hsm: Hsm, stack: ExitStack) -> TokenReader:
     office.copy(tmp_path / "bar", hsm)
-    made = Bar(tmp_path / "bar", hsm)
-    yield made
-    for program in made.running:
-        program.kill()
+    return TokenReader(tmp_path / "bar", stack, hsm)
 
 
 def outcome(reader: Program) -> Line:
     return reader.until("green", "red")
 
 
-# -- It works ----------------------------------------------------------------------------------------------------------
+# Normal operation
 
 
 @pytest.mark.proves("S1.3", "S1.11")
 @pytest.mark.full
-def test_reader_sells_with_a_key_that_is_in_a_token_alone(bar: Bar) -> None:
+def test_reader_sells_with_a_key_that_is_in_a_token_alone(bar: TokenReader) -> None:
     assert not (bar.directory / "log.key").exists()
-    reader = bar.reader()
+    reader = bar.start()
     reader.type("topup 20.00")
-    band = bar.wristband()
+    bar.present()
     assert outcome(reader)["balance_minor"] == 2000
-    band.kill()
-    until_gone(reader)
-    bar.wristband()
+    bar.present_again()
     reader.type("sale 6.50")
     assert (outcome(reader)["event"], reader.seen[-1]["balance_minor"]) == ("green", 1350)
-    reader.type("quit")
-    assert reader.wait() == 0
+    reader.quit()
 
     root = parse_venue_root(read_certificate(bar.directory / "root.pem", "root"))
     certificate = parse_device_certificate(read_certificate(bar.directory / "device.pem", "device"), root)
@@ -197,7 +168,7 @@ def test_reader_sells_with_a_key_that_is_in_a_token_alone(bar: Bar) -> None:
         verify_signature(entry, certificate.log_key)
 
 
-def test_address_of_the_key_is_private_and_names_it_without_its_pin(bar: Bar) -> None:
+def test_key_uri_is_private_and_contains_no_pin(bar: TokenReader) -> None:
     path = bar.directory / "log.pkcs11"
     uri = parse_token_uri(path.read_text(encoding="utf-8").strip())
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -227,7 +198,7 @@ for attempt in (lambda: key[Attribute.VALUE], lambda: key.copy({Attribute.EXTRAC
 
 
 @pytest.mark.proves("S1.3")
-def test_key_was_made_in_the_token_and_does_not_come_out_with_the_right_pin_either(bar: Bar) -> None:
+def test_key_is_generated_in_the_token_and_not_extractable(bar: TokenReader) -> None:
     read = bar.python(READ_KEY)
     assert read.stdout.splitlines()[0] == "[True, True, True]", read.stderr
     assert "it came out" not in read.stdout and len(read.stdout.splitlines()) == 3
@@ -251,7 +222,7 @@ print("200 good")
 """
 
 
-def test_threads_and_several_signers_of_one_process_share_the_token(bar: Bar) -> None:
+def test_threads_and_several_signers_of_one_process_share_the_token(bar: TokenReader) -> None:
     signed = bar.python(SIGN_AT_ONCE)
     assert signed.stdout == "200 good\n", signed.stderr
 
@@ -260,69 +231,69 @@ def test_threads_and_several_signers_of_one_process_share_the_token(bar: Bar) ->
 def test_device_with_its_key_in_a_token_joins_by_code(office: Office, hsm: Hsm, tmp_path: Path) -> None:
     directory, here = tmp_path / "bar", ("--interface", "127.0.0.1")
     (tmp_path / "readers.csv").write_text("name,roles,zone\nBar J,reader,north\n", encoding="utf-8")
-    listed = must(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", office.event)
+    listed = run_ok(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", office.event)
     (code,) = re.findall(r"^((?:\w{5}-){4}\w{5})  Bar J", listed, re.MULTILINE)
-    must(DEVICE, "request", "--dir", directory, "--name", "Bar J", "--signer", hsm.uri)
+    run_ok(DEVICE, "request", "--dir", directory, "--name", "Bar J", "--signer", hsm.uri)
     options = ("--listen", "127.0.0.1:0", *here, "--json", "--until-all-joined")
     with Program(VENUE, "welcome", "--venue", office.event, *options) as welcoming:
         welcoming.until("ready")
-        must("mesh.commands.join:join", code, "--dir", directory, *here)
+        run_ok(JOIN, code, "--dir", directory, *here)
         assert welcoming.wait() == 0
-    must(DEVICE, "show", "--dir", directory)
+    run_ok(DEVICE, "show", "--dir", directory)
     assert not (directory / "log.key").exists()
 
 
-# -- It does not, and says so ------------------------------------------------------------------------------------------
+# Failures
 
 
 @pytest.mark.proves("S1.3")
 @pytest.mark.full
-def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: Bar) -> None:
-    reader = bar.reader()
+def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: TokenReader) -> None:
+    reader = bar.start()
     reader.type("topup 20.00")
-    band = bar.wristband()
+    bar.present()
     assert outcome(reader)["balance_minor"] == 2000
-    band.kill()
-    until_gone(reader)
-    band = bar.wristband()
-    bar.hsm.take_out()
+    band = bar.present_again()
+    bar.hsm.remove_token()
     before = bar.band.read_bytes()
     reader.type("sale 6.50")
     assert reader.wait() == 2, "the operator is told, and the program ends"
-    said = " ".join(reader.stderr.read().split())
-    assert f"token '{LABEL}'" in said and "Nothing was signed" in said and "start the program again" in said
+    output = unwrap(reader.stderr.read())
+    assert f"token '{LABEL}'" in output and "Nothing was signed" in output and "start the program again" in output
     band.kill()
     assert bar.band.read_bytes() == before
 
-    bar.hsm.put_back()
-    reader = bar.reader()
-    bar.wristband()
+    bar.hsm.insert_token()
+    reader = bar.start()
+    bar.present()
     reader.type("sale 6.50")
     assert outcome(reader)["balance_minor"] == 1350
 
 
-def test_device_without_its_token_does_not_start(bar: Bar) -> None:
-    bar.hsm.take_out()
+def test_device_without_its_token_does_not_start(bar: TokenReader) -> None:
+    bar.hsm.remove_token()
     refused = bar.show()
-    assert refused.returncode == 2 and "Nothing was signed" in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and "Nothing was signed" in unwrap(refused.stderr)
 
 
-def test_wrong_pin_is_named_and_not_repeated(bar: Bar) -> None:
+def test_wrong_pin_is_reported_without_being_printed(bar: TokenReader) -> None:
     bar.hsm.set_pin("555555")
     refused = bar.show()
-    assert refused.returncode == 2 and "refuses the PIN" in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and "refuses the PIN" in unwrap(refused.stderr)
     assert "555555" not in refused.stderr + refused.stdout
     bar.hsm.set_pin(PIN)
     assert bar.show().returncode == 0
 
 
-def test_pin_that_others_can_read_is_not_used(bar: Bar) -> None:
+def test_pin_that_others_can_read_is_not_used(bar: TokenReader) -> None:
     bar.hsm.pin_file.chmod(0o644)
     refused = bar.show()
     assert refused.returncode == 2 and "chmod 600" in refused.stderr
 
 
-def test_pin_comes_from_the_environment_where_no_file_is_named(bar: Bar, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pin_comes_from_the_environment_where_no_file_is_named(
+    bar: TokenReader, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = bar.directory / "log.pkcs11"
     path.write_text(path.read_text(encoding="utf-8").split("&pin-source")[0], encoding="utf-8")
     missing = bar.show()
@@ -334,23 +305,23 @@ def test_pin_comes_from_the_environment_where_no_file_is_named(bar: Bar, monkeyp
 DELETE_KEY: Final = READ_KEY.split("print")[0] + "key.destroy()"
 
 
-def test_key_that_was_deleted_from_the_token_is_missed(bar: Bar) -> None:
+def test_deleted_key_is_reported(bar: TokenReader) -> None:
     deleted = bar.python(DELETE_KEY)
     assert deleted.returncode == 0, deleted.stderr
     refused = bar.show()
-    assert refused.returncode == 2 and "holds 0 Ed25519 private keys" in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and "holds 0 Ed25519 private keys" in unwrap(refused.stderr)
 
 
-def test_key_of_another_device_in_the_same_token_is_not_taken_for_ours(bar: Bar, tmp_path: Path) -> None:
-    must(DEVICE, "request", "--dir", tmp_path / "other", "--name", "Bar B", "--signer", bar.hsm.uri)
+def test_key_of_another_device_in_the_same_token_is_not_taken_for_ours(bar: TokenReader, tmp_path: Path) -> None:
+    run_ok(DEVICE, "request", "--dir", tmp_path / "other", "--name", "Bar B", "--signer", bar.hsm.uri)
     (tmp_path / "other" / "log.pkcs11").replace(bar.directory / "log.pkcs11")
     refused = bar.show()
-    assert refused.returncode == 2 and "not the ones its certificate binds" in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and "not the ones its certificate binds" in unwrap(refused.stderr)
 
 
 @pytest.mark.parametrize("left", ["CKM_EDDSA", "CKM_EC_EDWARDS_KEY_PAIR_GEN"])
 def test_token_without_ed25519_is_refused_before_anything_is_made(hsm: Hsm, tmp_path: Path, left: str) -> None:
-    """The controlled failure: SoftHSM can be built, or told as here, to do without."""
+    """SoftHSM is configured without one of the two required mechanisms."""
     hsm.configure(f"slots.mechanisms = CKM_RSA_PKCS,{left}")
     refused = run(DEVICE, "request", "--dir", tmp_path / "bar", "--name", "Bar", "--signer", hsm.uri)
     assert refused.returncode == 2 and "cannot make Ed25519" in refused.stderr
@@ -361,35 +332,32 @@ def test_token_without_ed25519_is_refused_before_anything_is_made(hsm: Hsm, tmp_
     ("addition", "complaint"),
     [(";id=%01", "a device makes a new one"), (";token=bar-b", "says token twice"), ("&pin-value=493817", "pin-value")],
 )
-def test_request_for_a_key_that_cannot_be_is_refused_before_anything_is_made(
+def test_invalid_key_uri_is_refused_before_anything_is_created(
     hsm: Hsm, tmp_path: Path, addition: str, complaint: str
 ) -> None:
     path, query = hsm.uri.split("?")
     uri = f"{path}?{query}{addition}" if addition.startswith("&") else f"{path}{addition}?{query}"
     refused = run(DEVICE, "request", "--dir", tmp_path / "bar", "--name", "Bar", "--signer", uri)
-    assert refused.returncode == 2 and complaint in " ".join(refused.stderr.split())
+    assert refused.returncode == 2 and complaint in unwrap(refused.stderr)
     assert PIN not in refused.stderr and not (tmp_path / "bar").exists()
 
 
 @pytest.mark.full
 def test_device_that_joins_by_code_makes_its_key_in_the_token(tmp_path: Path, hsm: Hsm) -> None:
     event, device, plain = tmp_path / "event", tmp_path / "bar", tmp_path / "plain"
-    must(VENUE, "init", event, "--name", "Test", "--zone", "north", "--per-tap-cap", "50")
+    create_office(event)
     (tmp_path / "readers.csv").write_text("name,roles,zone\nBar A,reader,north\nBar B,reader,north\n", encoding="utf-8")
-    said = must(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event)
-    codes = [line.split()[0] for line in said.splitlines() if line[5:6] == "-"]
-    welcome = Program(VENUE, "welcome", "--venue", event, "--listen", "127.0.0.1:0", "--no-mdns", "--json")
-    try:
+    output = run_ok(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event)
+    codes = [line.split()[0] for line in output.splitlines() if line[5:6] == "-"]
+    with Program(VENUE, "welcome", "--venue", event, "--listen", "127.0.0.1:0", "--no-mdns", "--json") as welcome:
         at = f"127.0.0.1:{welcome.until('ready')['port']}"
-        must(JOIN, codes[0], "--dir", device, "--at", at, "--signer", hsm.uri)
-        must(JOIN, codes[1], "--dir", plain, "--at", at)
+        run_ok(JOIN, codes[0], "--dir", device, "--at", at, "--signer", hsm.uri)
+        run_ok(JOIN, codes[1], "--dir", plain, "--at", at)
         refused = run(JOIN, codes[1], "--dir", plain, "--at", at, "--signer", hsm.uri)
-    finally:
-        welcome.kill()
     assert (device / "log.pkcs11").exists()
     assert not (device / "log.key").exists()
-    assert "Bar A" in must(DEVICE, "show", "--dir", device)
+    assert "Bar A" in run_ok(DEVICE, "show", "--dir", device)
     assert refused.returncode != 0
     assert "a key does not move into a token" in refused.stderr.replace("\n", " ")
-    hsm.take_out()
+    hsm.remove_token()
     assert run(DEVICE, "show", "--dir", device).returncode != 0

@@ -1,4 +1,4 @@
-"""A receipt printer that works, has no paper, hangs or is gone: staff hears which, and nobody waits for it."""
+"""Receipt printer faults are reported, and never block the register."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ from mesh.errors import LocalError
 from reader.register.printer import DISCONNECTED, NO_PAPER, TIMED_OUT, UNREACHABLE, Printer
 
 LOOPBACK: Final = "127.0.0.1"
-ASKED: Final = b"\x10\x04\x04"
+STATUS_REQUEST: Final = b"\x10\x04\x04"
 PAPER: Final = b"\x12"
 PAPER_NEARLY_OUT: Final = b"\x1e"
 PAPER_OUT: Final = b"\x7e"
 JOB: Final = b"\x1b@Receipt\r 7\n"
 LONG_JOB: Final = JOB * 1_000_000
-"""More than the system keeps for a printer that does not read."""
+"""Larger than the socket buffers."""
 
 Behaviour = Callable[[trio.SocketStream], Awaitable[None]]
 
 
 @asynccontextmanager
-async def listening(behaves: Behaviour) -> AsyncIterator[str]:
-    """The address of a printer that treats each connection like this."""
+async def listening(handler: Behaviour) -> AsyncIterator[str]:
+    """Serve connections with `handler`, and yield the address."""
     async with trio.open_nursery() as nursery:
         (listener,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-        nursery.start_soon(trio.serve_listeners, behaves, [listener])
+        nursery.start_soon(trio.serve_listeners, handler, [listener])
         yield f"{LOOPBACK}:{listener.socket.getsockname()[1]}"
         nursery.cancel_scope.cancel()
 
 
-class Working:
-    """A printer that says how its paper is, and prints what it is sent."""
+class FakePrinter:
+    """A fake printer that reports its paper status and records its jobs."""
 
     def __init__(self, says: bytes = PAPER) -> None:
         self._says = says
@@ -47,7 +47,7 @@ class Working:
 
     async def __call__(self, stream: trio.SocketStream) -> None:
         self.busy.acquire_nowait()
-        assert await stream.receive_some(len(ASKED)) == ASKED
+        assert await stream.receive_some(len(STATUS_REQUEST)) == STATUS_REQUEST
         if self._says:
             await stream.send_all(self._says)
         sheet = bytearray()
@@ -57,7 +57,7 @@ class Working:
         await self._sheets.send(bytes(sheet))
 
     async def sheet(self) -> bytes:
-        """What came out next."""
+        """Return the next printed job."""
         return await self._tray.receive()
 
 
@@ -66,13 +66,13 @@ async def never_reads(stream: trio.SocketStream) -> None:
 
 
 async def stops_reading(stream: trio.SocketStream) -> None:
-    await stream.receive_some(len(ASKED))
+    await stream.receive_some(len(STATUS_REQUEST))
     await stream.send_all(PAPER)
     await trio.sleep_forever()
 
 
 async def goes_away_in_the_middle(stream: trio.SocketStream) -> None:
-    await stream.receive_some(len(ASKED))
+    await stream.receive_some(len(STATUS_REQUEST))
     await stream.send_all(PAPER)
     await stream.receive_some(1)
     await stream.aclose()
@@ -88,21 +88,21 @@ async def hangs_up(stream: trio.SocketStream) -> None:
     ids=["short", "long", "little paper left", "a printer that never says how it is"],
 )
 async def test_printer_takes_the_whole_receipt(says: bytes, job: bytes) -> None:
-    working = Working(says)
+    working = FakePrinter(says)
     async with listening(working) as where:
         assert await Printer(where).print(job) is None
         assert await working.sheet() == job
 
 
 async def test_printer_without_paper_is_named_and_prints_nothing_later() -> None:
-    empty = Working(PAPER_OUT)
+    empty = FakePrinter(PAPER_OUT)
     async with listening(empty) as where:
         assert await Printer(where).print(JOB) == NO_PAPER
         assert await empty.sheet() == b""
 
 
 async def test_receipts_come_out_one_after_the_other() -> None:
-    working = Working()
+    working = FakePrinter()
     jobs = {b"Receipt %d\n" % number for number in range(5)}
     async with listening(working) as where, trio.open_nursery() as nursery:
         printer = Printer(where)
@@ -113,21 +113,21 @@ async def test_receipts_come_out_one_after_the_other() -> None:
 
 @pytest.mark.parametrize("behaves", [never_reads, stops_reading])
 async def test_printer_that_hangs_holds_up_neither_this_receipt_nor_the_next(behaves: Behaviour) -> None:
-    said: list[str | None] = []
+    results: list[str | None] = []
 
     async def ask(printer: Printer) -> None:
-        said.append(await printer.print(LONG_JOB))
+        results.append(await printer.print(LONG_JOB))
 
     async with listening(behaves) as where:
         printer = Printer(where, patience_s=0.5)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask, printer)
             nursery.start_soon(ask, printer)
-    assert said == [TIMED_OUT, TIMED_OUT]
+    assert results == [TIMED_OUT, TIMED_OUT]
 
 
-async def test_printer_that_used_to_answer_and_is_silent_now_hangs() -> None:
-    working = Working()
+async def test_printer_that_stops_reporting_its_status_times_out() -> None:
+    working = FakePrinter()
     behaviours = iter((working, never_reads))
 
     async def works_once(stream: trio.SocketStream) -> None:
@@ -160,28 +160,28 @@ async def test_file_that_is_no_printer_is_left_alone(tmp_path: Path) -> None:
     assert prices.read_text() == "Beer,6.50"
 
 
-async def test_printer_at_this_machine_takes_every_byte_as_it_is() -> None:
+async def test_local_printer_receives_unmodified_bytes() -> None:
     printer, device = os.openpty()
     async with trio.lowlevel.FdStream(printer) as paper, trio.lowlevel.FdStream(device), trio.open_nursery() as nursery:
-        said: list[str | None] = []
+        results: list[str | None] = []
 
         async def ask() -> None:
-            said.append(await Printer(os.ttyname(device)).print(JOB))
+            results.append(await Printer(os.ttyname(device)).print(JOB))
 
         nursery.start_soon(ask)
         seen = b""
         while not seen.endswith(JOB):
             seen += await paper.receive_some()
-            if seen == ASKED:
+            if seen == STATUS_REQUEST:
                 await paper.send_all(PAPER)
-    assert (seen, said) == (ASKED + JOB, [None])
+    assert (seen, results) == (STATUS_REQUEST + JOB, [None])
 
 
-async def test_system_that_knows_of_no_paper_is_believed() -> None:
+async def test_enospc_is_reported_as_no_paper() -> None:
     assert await Printer("/dev/full").print(JOB) == NO_PAPER
 
 
 @pytest.mark.parametrize("where", ["", "printer", "printer:", ":9100", "printer:0", "printer:65536", "lp0:x"])
-def test_what_is_no_printer_is_refused_before_anything_is_sold(where: str) -> None:
+def test_invalid_printer_address_is_refused(where: str) -> None:
     with pytest.raises(LocalError, match="write it like"):
         Printer(where)

@@ -1,4 +1,4 @@
-"""`tapmesh venue publish`: the office tells a device that runs, and learns from it what it does not remember."""
+"""`tapmesh venue publish` synchronises the office with running devices in both directions."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import trio
 
 from mesh.shell.devices.device import open_device
 from tests.joining import LOOPBACK
-from tests.programs import Program, run
+from tests.programs import Program, run, unwrap
+from tests.system.commands import TAPMESH, VENUE
+from tests.system.deployment import create_office, enrol
 from tests.system.processes import stop
-
-VENUE = "mesh.commands.venue:venue"
 
 
 def _office(*arguments: str | Path) -> str:
@@ -31,20 +31,20 @@ async def _cap(directory: Path) -> int:
 
 @pytest.mark.proves("M7", "C4")
 @pytest.mark.full
-def test_office_put_back_from_a_copy_publishes_learns_and_revokes_a_stolen_device(tmp_path: Path) -> None:
+def test_restored_office_recovers_its_registry_and_revokes_a_stolen_device(tmp_path: Path) -> None:
     event, copy = tmp_path / "event", tmp_path / "tuesday"
-    _office("init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
+    create_office(event)
     shutil.copytree(event, copy)
     for name in ("a", "stolen"):
-        _office("enrol", name, "--role", "reader", "--venue", event, "--device", tmp_path / name)
+        enrol(event, name, "reader")
     shutil.rmtree(event)
     shutil.copytree(copy, event)
     _office("edit", "--venue", event, "--per-tap-cap", "30")
     alone = ("--no-mdns", "--interface", LOOPBACK)
-    with Program("mesh.cli:main", "node", "run", "--dir", tmp_path / "stolen", "--json", *alone) as bar:
+    with Program(TAPMESH, "node", "run", "--dir", tmp_path / "stolen", "--json", *alone) as bar:
         peer = ("--peer", f"{LOOPBACK}:{bar.until('ready')['port']}")
-        told = _office("publish", "--venue", event, *alone, *peer)
-        assert "Learned from the mesh: 2 devices" in told
+        output = _office("publish", "--venue", event, *alone, *peer)
+        assert "Learned from the mesh: 2 devices" in output
         assert "Revoked: 'stolen'" in _office("revoke", "stolen", "--venue", event)
     assert trio.run(_cap, tmp_path / "stolen") == 3000
 
@@ -52,29 +52,29 @@ def test_office_put_back_from_a_copy_publishes_learns_and_revokes_a_stolen_devic
 @pytest.mark.full
 def test_office_that_reaches_no_device_says_that_nothing_was_published(tmp_path: Path) -> None:
     event = tmp_path / "event"
-    _office("init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
+    create_office(event)
     done = run(VENUE, "publish", "--venue", event, "--no-mdns", "--interface", LOOPBACK)
     assert done.returncode == 2
-    assert "no device was reached" in " ".join(done.stderr.split())
+    assert "no device was reached" in unwrap(done.stderr)
 
 
 def _node(directory, zone, *options):
     return Program(
-        "mesh.cli:main", "node", "run", "--dir", directory, "--zone", zone, "--json", "--interface", LOOPBACK, *options
+        TAPMESH, "node", "run", "--dir", directory, "--zone", zone, "--json", "--interface", LOOPBACK, *options
     )
 
 
 @pytest.mark.full
 def test_publish_reaches_unknown_zones_and_names_absent_devices_and_lost_edits(tmp_path):
     event, restored = tmp_path / "event", tmp_path / "restored"
-    _office("init", event, "--name", "Riverside", "--zone", "north", "--zone", "south", "--per-tap-cap", "50")
+    create_office(event, "--zone", "south")
     for name, role in {"a": "reader", "b": "reader", "off": "till", "gone": "reader", "ledger": "settlement"}.items():
-        _office("enrol", name, "--role", role, "--venue", event, "--device", tmp_path / name)
+        enrol(event, name, role)
     _office("retire", "gone", "--venue", event)
     shutil.copytree(event, restored)
     _office("limits", "--venue", event, "--ceiling", "200")
     _office("edit", "--venue", event, "--per-tap-cap", "80")
-    _office("enrol", "c", "--role", "reader", "--venue", event, "--device", tmp_path / "c")  # Only c has these edits.
+    enrol(event, "c", "reader")  # Only c has these edits.
     _office("edit", "--venue", restored, "--per-tap-cap", "20", "--remove-zone", "south")
     with _node(tmp_path / "a", "north") as a, _node(tmp_path / "b", "south") as b, _node(tmp_path / "c", "typo") as c:
         for bar in (a, b, c):

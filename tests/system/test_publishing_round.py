@@ -12,13 +12,12 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.office.publishing import PublishingRound
 from mesh.shell.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
-
-HERE = "127.0.0.1"
+from tests.system.deployment import HOST
 
 
 async def run_device(directory, peers=(), *, task_status):
     async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
-        network = Network(device, NetworkSettings(Endpoint(HERE, 0), peers, mdns=False))
+        network = Network(device, NetworkSettings(Endpoint(HOST, 0), peers, mdns=False))
         await nursery.start(network.run)
         task_status.started(network)
 
@@ -32,7 +31,7 @@ async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path,
         accept_response(tmp_path / name, answer)
         bars.append(await nursery.start(run_device, tmp_path / name))
     await edit_document(venue, ConfigEdit(per_tap_cap_minor=2000))
-    office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HERE, bar.port) for bar in bars))
+    office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HOST, bar.port) for bar in bars))
     notify = office.device.notify
     office.device.notify = lambda notice: isinstance(notice, PeerInSync) or notify(notice)
     publishing = PublishingRound(office, retired=())

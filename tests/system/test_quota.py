@@ -15,24 +15,17 @@ from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.ondisk.event import wait_until
 from tests.pieces import FILLER
-from tests.programs import TREE, Program
+from tests.programs import run_ok
 from tests.released import RELEASES, unpack
-from tests.system.test_older_version import ALONE, Bar
-from tests.system.test_register import VENUE, Register, done
+from tests.system.commands import SETTLEMENT
+from tests.system.deployment import Reader, create_office, enrol, peer_option, port_of, start_gateway, start_settlement
 
 pytestmark = pytest.mark.full
 
 
 @pytest.fixture
-def enrol(tmp_path):
-    done(VENUE, "init", tmp_path / "event", "--name", "Riverside", "--zone", "field", "--per-tap-cap", "50")
-
-    def enrol(name, *roles):
-        options = [f"--role={role}" for role in roles or ("reader", "till")]
-        done(VENUE, "enrol", name, *options, "--venue", tmp_path / "event", "--device", tmp_path / name)
-        return tmp_path / name
-
-    return enrol
+def office(tmp_path):
+    return create_office(tmp_path / "event")
 
 
 def add_earlier_starts(directory, count, kind):
@@ -43,54 +36,50 @@ def add_earlier_starts(directory, count, kind):
             write_batches(store, logs.sign([EntryDraft(Lane.MONEY, kind, b"")], 0, os.urandom).values())
 
 
-def test_crash_loop_opens_no_logs(enrol):
+def test_crash_loop_opens_no_logs(office):
     counts = set()
     with ExitStack() as stack:
-        register = Register(enrol("bar"), stack)
+        register = Reader(enrol(office, "bar", "reader", "till"), stack)
         for _ in range(3):
-            register.open()
-            register.types("status", "status")
+            register.start(nfc=False)
+            register.request("status", "status")
             register.program.kill()
             counts.add(len(inspect_directory(register.directory).logs()))
     assert len(counts) == 1
 
 
-def test_reader_warns_and_stops_selling_before_its_quota(enrol):
+def test_reader_warns_and_stops_selling_before_its_quota(office):
     with ExitStack() as stack:
-        register = Register(enrol("bar"), stack)
+        register = Reader(enrol(office, "bar", "reader", "till"), stack)
         add_earlier_starts(register.directory, round(QUOTA_STOP_SHARE * QUOTA_MONEY_LOGS_MAX) - 2, FILLER)
-        register.open()
+        register.start(nfc=False)
         assert "most of its quota" in register.program.until("refused")["reason"]
-        register.types("float 100", "drawer")
+        register.request("float 100", "drawer")
         register.program.kill()
-        register.open()
-        register.types("sale 5", "amber")
-        register.types("cash", "paid")
-        register.types("status", "status")
-        assert "used up its quota" in register.types("sale 5", "refused")["reason"]
+        register.start(nfc=False)
+        register.request("sale 5", "amber")
+        register.request("cash", "paid")
+        register.request("status", "status")
+        assert "used up its quota" in register.request("sale 5", "refused")["reason"]
     warnings = status_on_disk(register.directory, 0)["warnings"]
     assert any(one["blocking"] and "95% of its quota" in one["text"] for one in warnings)
 
 
-def test_sales_settle_after_a_released_reader_crash_looped(enrol, tmp_path):
-    books, gate, old, new = enrol("books", "settlement"), enrol("gate", "gateway"), enrol("old"), enrol("new")
+def test_sales_settle_after_a_released_reader_crash_looped(office, tmp_path):
+    books, gate = enrol(office, "books", "settlement"), enrol(office, "gate", "gateway")
+    old, new = (enrol(office, name, "reader", "till") for name in ("old", "new"))
     add_earlier_starts(old, QUOTA_MONEY_LOGS_MAX + 100, Kind.GENESIS)
     with ExitStack() as stack:
-        service = stack.enter_context(Program("gateway.settlement.cli:settlement", "run", "--dir", books, *ALONE[1:]))
-        upstream = f"https://127.0.0.1:{service.until('ready')['port']}"
-        gateway = stack.enter_context(
-            Program("gateway.cli:gateway", "run", "--dir", gate, *ALONE, "--upstream", upstream)
-        )
-        port = gateway.until("ready")["port"]
-        bars = [
-            Bar(old, tmp_path, port, stack, unpack(RELEASES[-1], tmp_path / "release")),
-            Bar(new, tmp_path, port, stack, TREE),
-        ]
+        service = stack.enter_context(start_settlement(books))
+        gateway = stack.enter_context(start_gateway(gate, port_of(service)))
+        bars = [Reader(old, stack, unpack(RELEASES[-1], tmp_path / "release")), Reader(new, stack)]
+        for bar in bars:
+            bar.start(peer_option(gateway))
         assert "old is over its quota" in gateway.until("note")["text"]
-        assert bars[0].pays("topup 20", "anna")["balance_minor"] == 2000
-        assert bars[1].pays("sale 6.50", "anna")["balance_minor"] == 1350
+        assert bars[0].tap("topup 20", "anna")["balance_minor"] == 2000
+        assert bars[1].tap("sale 6.50", "anna")["balance_minor"] == 1350
         # A stopped device's status counts a tap as safe only once its acknowledgement has come back.
         for directory in (old, new):
             wait_until(lambda directory=directory: not status_on_disk(directory, 0)["own"]["here_only"]["taps"])
-        report = done("gateway.settlement.cli:settlement", "show", "--dir", books)
+        report = run_ok(SETTLEMENT, "show", "--dir", books)
     assert "2 taps of 1 cards" in report and "quota: old is over" in report

@@ -7,7 +7,7 @@ import pytest
 from tests.couriers import Office, Phone, Place
 from tests.programs import Program
 from tests.released import unpack
-from tests.system.bars import READER
+from tests.system.commands import READER
 
 pytestmark = pytest.mark.full
 RELEASE = "68aeeda"

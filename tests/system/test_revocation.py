@@ -1,4 +1,4 @@
-"""A reader is taken out while the bars sell: real processes, the office's own commands, and a settlement service."""
+"""Revocation of running devices, with real office commands and a settlement service."""
 
 from __future__ import annotations
 
@@ -11,16 +11,13 @@ import pytest
 from mesh.core.kinds import Kind, Role
 from tests.factory import LogWriter, Wristband
 from tests.office import write_office
-from tests.programs import Line, Program, run
-from tests.system.processes import LOOPBACK, NODE, Enrolled, own_venue, status, stop, until_held, until_met, until_note
-from tests.system.test_settlement import GATEWAY, SETTLEMENT
+from tests.programs import Line, Program, run, run_ok, unwrap
+from tests.system.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, VENUE
+from tests.system.deployment import ledger_report, start_settlement
+from tests.system.processes import LOOPBACK, Enrolled, own_venue, status, stop, until_linked, until_note, until_stored
 
-VENUE = "mesh.commands.venue:venue"
-DEVICE = "mesh.commands.device:device"
-LOG = "mesh.commands.log:log"
-DOCTOR = "mesh.commands.doctor:doctor"
-OUT_AT_ONCE_S = 1.0
-"""The longest that a link to a revoked device may stay after its revocation was heard."""
+DISCONNECT_S_MAX = 1.0
+"""The longest that a link may stay open after its peer's revocation arrives."""
 
 
 class Night:
@@ -47,45 +44,37 @@ class Night:
             NODE, "run", "--dir", self.directory / "event" / "manager", "--zone", "north", "--json", *LOOPBACK
         )
 
-    def command(self, command: str, *arguments: str | Path) -> str:
-        done = run(command, *arguments)
-        assert done.returncode == 0, done.stderr
-        return " ".join(done.stdout.split())
-
     def revoke(self, *arguments: str | Path) -> str:
-        return self.command(VENUE, "revoke", "bar A", "--venue", self.directory / "event", *arguments)
-
-    def service(self) -> Program:
-        return Program(SETTLEMENT, "run", "--dir", self.settlement.directory, "--listen", "127.0.0.1:0", "--json")
+        return unwrap(run_ok(VENUE, "revoke", "bar A", "--venue", self.directory / "event", *arguments))
 
     def forward(self, address: str) -> Program:
         options = ("--dir", self.gateway.directory, "--zone", "north", "--json", *LOOPBACK)
         return Program(GATEWAY, "run", *options, "--upstream", address)
 
-    def until_booked(self, service: Program, **accounts: int) -> Line:
+    def until_posted(self, service: Program, **accounts: int) -> Line:
         """Wait until the ledger has these balances."""
         while True:
             service.until("batch")
-            report: Line = json.loads(self.command(SETTLEMENT, "show", "--dir", self.settlement.directory, "--json"))
+            report: Line = ledger_report(self.settlement.directory)
             if {name: report["accounts"][name] for name in accounts} == accounts:
                 return report
 
 
 @pytest.mark.proves("M7")
-def test_reader_revoked_while_linked_is_out_at_once_and_its_bar_is_paid(tmp_path: Path) -> None:
+def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: Path) -> None:
     night = Night(tmp_path)
     with ExitStack() as stack:
         a, b = stack.enter_context(night.a.node()), stack.enter_context(night.b.node())
         office = stack.enter_context(night.office())
-        until_held(office, 5)
-        until_met(b, "bar A")
+        until_stored(office, 5)
+        until_linked(b, "bar A")
         stop([office])
-        told = night.revoke("--cut", f"{night.log_of_a[:8]}:1")
-        assert "1 x sale (700 minor units) no longer count" in told
+        output = night.revoke("--cut", f"{night.log_of_a[:8]}:1")
+        assert "1 x sale (700 minor units) no longer count" in output
         office = stack.enter_context(night.office())
         heard = b.until("revoked")
         assert (heard["device"], heard["number"], heard["own"]) == ("bar A", 1, False)
-        parted = b.until_within(OUT_AT_ONCE_S, "parted")
+        parted = b.until_within(DISCONNECT_S_MAX, "parted")
         assert (parted["peer"], "revoked" in parted["reason"]) == ("bar A", True)
         while "was revoked" not in str(a.until("parted", "note")):
             pass
@@ -93,26 +82,26 @@ def test_reader_revoked_while_linked_is_out_at_once_and_its_bar_is_paid(tmp_path
         assert "bar A" not in status(b)["links"]
         assert status(b)["revoked"] == ["bar A"]
 
-        service = stack.enter_context(night.service())
+        service = stack.enter_context(start_settlement(night.settlement.directory))
         gateway = stack.enter_context(night.forward(service.until("ready")["address"]))
-        report = night.until_booked(service, venue_sales=-1350, suspense=700, card_liability=-4350)
+        report = night.until_posted(service, venue_sales=-1350, suspense=700, card_liability=-4350)
         assert report["balanced"]
         assert [(log["device"], log["counted_to"]) for log in report["revoked"]] == [("bar A", 1)]
 
         stop([office])
         assert "1 x sale (700 minor units) count again" in night.revoke("--cut", "held")
         office = stack.enter_context(night.office())
-        night.until_booked(service, venue_sales=-1350, suspense=0, card_liability=-3650)
+        night.until_posted(service, venue_sales=-1350, suspense=0, card_liability=-3650)
         assert b.until("revoked")["number"] == 2
         stop([a, b, office, gateway, service])
 
 
 @pytest.mark.proves("M7")
 @pytest.mark.full
-def test_revocation_heard_from_a_file_survives_the_loss_of_everything_that_peers_gave(tmp_path: Path) -> None:
+def test_revocation_loaded_from_a_file_survives_loss_of_the_replica(tmp_path: Path) -> None:
     night = Night(tmp_path)
     night.revoke("--out", tmp_path / "out.starter")
-    assert "new entries" in night.command(DEVICE, "load", tmp_path / "out.starter", "--dir", night.b.directory)
+    assert "new entries" in unwrap(run_ok(DEVICE, "load", tmp_path / "out.starter", "--dir", night.b.directory))
     with night.b.node("--no-mdns") as b:
         assert b.until("revoked")["device"].startswith("bar A")
         b.until("ready")
@@ -129,10 +118,10 @@ def test_revocation_heard_from_a_file_survives_the_loss_of_everything_that_peers
 
 @pytest.mark.proves("M7")
 @pytest.mark.full
-def test_device_that_heard_of_its_own_revocation_says_so(tmp_path: Path) -> None:
+def test_device_reports_its_own_revocation(tmp_path: Path) -> None:
     night = Night(tmp_path)
     night.revoke("--cut", "none", "--out", tmp_path / "out.starter")
-    night.command(DEVICE, "load", tmp_path / "out.starter", "--dir", night.a.directory)
+    run_ok(DEVICE, "load", tmp_path / "out.starter", "--dir", night.a.directory)
     with night.a.node("--no-mdns") as a:
         assert a.until("revoked")["own"]
         stop([a])
@@ -145,17 +134,17 @@ def test_device_that_heard_of_its_own_revocation_says_so(tmp_path: Path) -> None
 
 @pytest.mark.proves("M7")
 @pytest.mark.full
-def test_settlement_answers_a_revoked_gateway_no_more_and_says_why(tmp_path: Path) -> None:
+def test_settlement_rejects_a_revoked_gateway_with_the_reason(tmp_path: Path) -> None:
     night = Night(tmp_path)
     with ExitStack() as stack:
-        service = stack.enter_context(night.service())
+        service = stack.enter_context(start_settlement(night.settlement.directory))
         address = service.until("ready")["address"]
         office, b = stack.enter_context(night.office()), stack.enter_context(night.b.node())
         first = stack.enter_context(night.forward(address))
-        night.until_booked(service, top_up_cash=5000)
-        until_met(office, "gateway")
+        night.until_posted(service, top_up_cash=5000)
+        until_linked(office, "gateway")
         stop([office])
-        night.command(VENUE, "revoke", "gateway", "--venue", night.directory / "event")
+        run_ok(VENUE, "revoke", "gateway", "--venue", night.directory / "event")
         spare = Enrolled(night.a.device.venue, tmp_path, "spare", Role.GATEWAY)
         options = ("--dir", spare.directory, "--zone", "north", "--json", *LOOPBACK, "--upstream", address)
         office = stack.enter_context(night.office())

@@ -1,4 +1,4 @@
-"""Settings by flag, environment and file; completion; and help that teaches."""
+"""Settings from flags, the environment and files; shell completion; help texts."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from mesh.cli import main
 from mesh.commands.help import EXAMPLES
 from mesh.core.kinds import Role
 from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
-from tests.programs import PATIENCE_S, TREE
+from tests.programs import PATIENCE_S, TREE, unwrap
 from tests.system.processes import LOOPBACK, Enrolled, own_venue
 
 NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over"}
-"""Options of programs that run: which device it is, how it was started, and what is said once."""
+"""Options that select the device or apply to a single start."""
 
 
 def _tapmesh(*arguments: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -37,7 +37,7 @@ def _tapmesh(*arguments: str | Path, **environment: str) -> subprocess.Completed
 
 
 def _started(directory: Path, *options: str, **environment: str) -> dict[str, object]:
-    """What a node says when it is ready; it ends by itself at once."""
+    """Run a node with empty input, and return its `ready` event."""
     done = _tapmesh("node", "run", "--dir", directory, "--until-eof", *LOOPBACK, *options, **environment)
     assert done.returncode == 0, done.stderr
     found: dict[str, object] = next(
@@ -77,7 +77,7 @@ def test_device_can_be_named_by_the_environment(device: Path) -> None:
 
 
 @pytest.mark.full
-def test_settings_are_shown_with_where_they_are_from(device: Path, tmp_path: Path) -> None:
+def test_settings_are_shown_with_their_source(device: Path, tmp_path: Path) -> None:
     machine = tmp_path / "machine.toml"
     machine.write_text('peer = ["192.0.2.7:7400"]\n', encoding="utf-8")
     (device / "device.toml").write_text('zone = "north"\nmdns = false\n', encoding="utf-8")
@@ -93,7 +93,7 @@ def test_settings_are_shown_with_where_they_are_from(device: Path, tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ('zoen = "north"\n', "did you mean 'zone'?"),
         ("zone = 5\n", "'zone' must be a text in quotes"),
@@ -107,11 +107,11 @@ def test_settings_are_shown_with_where_they_are_from(device: Path, tmp_path: Pat
     ],
 )
 @pytest.mark.full
-def test_setting_that_cannot_be_meant_starts_nothing(device: Path, text: str, said: str) -> None:
+def test_invalid_setting_prevents_startup(device: Path, text: str, message: str) -> None:
     (device / "device.toml").write_text(text, encoding="utf-8")
     done = _tapmesh("node", "run", "--dir", device, "--until-eof", *LOOPBACK)
     assert done.returncode == 2
-    assert said in " ".join(done.stderr.split())
+    assert message in unwrap(done.stderr)
     assert done.stdout == ""
     with pytest.raises(BadSettings):
         read_settings(device)

@@ -31,11 +31,10 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.programs import Line, Program, run
+from tests.programs import Line, Program, run, run_ok, unwrap
+from tests.system.commands import GATEWAY, NODE, SETTLEMENT
+from tests.system.deployment import ledger_report, start_settlement
 from tests.system.processes import Enrolled, aborts, own_venue
-
-SETTLEMENT = "gateway.settlement.cli:settlement"
-GATEWAY = "gateway.cli:gateway"
 
 
 @dataclass
@@ -49,13 +48,10 @@ class World:
         return (venue or self.venue).device(name, *roles).write_directory(self.directory / name)
 
     def service(self) -> Program:
-        return Program(SETTLEMENT, "run", "--dir", self.directory / "settlement", "--listen", "127.0.0.1:0", "--json")
+        return start_settlement(self.directory / "settlement")
 
     def ledger(self) -> Line:
-        shown = run(SETTLEMENT, "show", "--dir", self.directory / "settlement", "--json")
-        assert shown.returncode == 0, shown.stderr
-        report: Line = json.loads(shown.stdout)
-        return report
+        return ledger_report(self.directory / "settlement")
 
     def client(self, name: str, address: str) -> SettlementClient:
         return SettlementClient(load_identity(self.directory / name), parse_upstream(address))
@@ -345,7 +341,7 @@ def test_port_that_is_taken_is_named(world: World) -> None:
         directory = world.directory / "second settlement"
         refused = run(SETTLEMENT, "run", "--dir", directory, "--listen", f"127.0.0.1:{port}")
     assert refused.returncode == 2
-    assert str(port) in refused.stderr and "Nothing was started" in " ".join(refused.stderr.split())
+    assert str(port) in refused.stderr and "Nothing was started" in unwrap(refused.stderr)
 
 
 def test_ledger_opened_by_a_second_process_is_refused(world: World) -> None:
@@ -353,13 +349,13 @@ def test_ledger_opened_by_a_second_process_is_refused(world: World) -> None:
         service.until("ready")
         refused = run(SETTLEMENT, "run", "--dir", world.directory / "settlement", "--listen", "127.0.0.1:0")
     assert refused.returncode == 2
-    assert "in use by process" in " ".join(refused.stderr.split())
+    assert "in use by process" in unwrap(refused.stderr)
 
 
 def test_device_without_the_role_runs_no_settlement(world: World) -> None:
     refused = run(SETTLEMENT, "run", "--dir", world.directory / "gateway", "--listen", "127.0.0.1:0")
     assert refused.returncode == 2
-    assert "not enrolled as settlement" in " ".join(refused.stderr.split())
+    assert "not enrolled as settlement" in unwrap(refused.stderr)
 
 
 def gateway(world: World, name: str, address: str, *peers: str) -> Program:
@@ -390,7 +386,7 @@ async def sell_at(directory: Path, bands: list[Wristband], device: EnrolledDevic
 def node(world: World, name: str, *peers: str) -> Program:
     peering = [part for peer in peers for part in ("--peer", peer)]
     arguments = ("--zone", "north", "--no-mdns", "--listen", "127.0.0.1:0", "--json", *peering)
-    return Program("mesh.commands.node:node", "run", "--dir", world.directory / name, *arguments)
+    return Program(NODE, "run", "--dir", world.directory / name, *arguments)
 
 
 def wait_until_all_is_upstream(gateway: Program, *, entries: int) -> None:
@@ -416,13 +412,10 @@ def test_two_gateways_forward_publish_acknowledgements_and_resend_idempotently(w
             with node(world, "till", *hubs), node(world, "bar", *hubs):
                 for program in (one, two):
                     wait_until_all_is_upstream(program, entries=46)
-                    if not any(line["event"] == "receipts" for line in program.seen):
-                        program.until("receipts")
-                    program.type("resend")
-                    resent = program.until("resent")
+                    program.first("receipts")
+                    resent = program.request("resend", "resent")
                     assert (resent["resent"] >= 46, resent["changed"]) == (True, 0)
-                    program.type("quit")
-                    assert program.wait() == 0
+                    program.quit()
     ledger = world.ledger()
     assert (ledger["taps"], ledger["sales_minor"], ledger["conflicts"]) == (40, 13_000, [])
     assert trio.run(behind, world.directory / "gateway") == ["bar", "till"], "gateways speak for the service"
@@ -442,7 +435,7 @@ def test_gateways_resend_entries_newer_than_a_restored_backup(world: World) -> N
         address = service.until("ready")["address"]
         with gateway(world, "gate", address) as sending:
             wait_until_all_is_upstream(sending, entries=11)
-        assert run(SETTLEMENT, "backup", "--dir", settlement, world.directory / "friday.db").returncode == 0
+        run_ok(SETTLEMENT, "backup", "--dir", settlement, world.directory / "friday.db")
         gate.append(*aborts(5))
         with gateway(world, "gate", address) as sending:
             wait_until_all_is_upstream(sending, entries=17)
@@ -458,17 +451,15 @@ def test_gateways_resend_entries_newer_than_a_restored_backup(world: World) -> N
                     stored += restored.until("batch")["stored"]
                 wait_until_all_is_upstream(sending, entries=17)
     assert world.ledger()["entries"] >= 17
-    assert run(SETTLEMENT, "verify", "--dir", settlement).returncode == 0
+    run_ok(SETTLEMENT, "verify", "--dir", settlement)
 
 
 def test_gateway_reports_an_unreachable_service_and_keeps_running(world: World) -> None:
     with gateway(world, "gateway", "https://127.0.0.1:9") as one:
         one.until("ready")
         assert "stays here" in one.until("unreachable")["text"]
-        one.type("status")
-        assert one.until("status")["reached"] is False
-        one.type("quit")
-        assert one.wait() == 0
+        assert one.request("status", "status")["reached"] is False
+        one.quit()
 
 
 def test_unknown_entry_kinds_are_stored_but_not_posted(world: World) -> None:

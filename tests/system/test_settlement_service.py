@@ -7,20 +7,15 @@ import trio
 
 from mesh.core.kinds import Role
 from tests.programs import run
-from tests.system.processes import own_venue, stop
-from tests.system.test_settlement import World, connected, night, runs_of
+from tests.system.commands import TAPMESH
+from tests.system.processes import stop
+from tests.system.test_settlement import connected, night, runs_of, world
 
-
-@pytest.fixture
-def world(tmp_path):
-    world = World(own_venue(), tmp_path)
-    world.device("settlement", Role.SETTLEMENT)
-    world.device("gateway", Role.GATEWAY)
-    return world
+__all__ = ["world"]
 
 
 def status(world, exit_code, *options):
-    done = run("mesh.cli:main", "status", world.directory / "settlement", *options)
+    done = run(TAPMESH, "status", world.directory / "settlement", *options)
     assert done.returncode == exit_code, done.stderr
     return json.loads(done.stdout) if options else done.stdout
 

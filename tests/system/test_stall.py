@@ -1,8 +1,8 @@
-"""docs/STALL.md, done as it is written, by real processes; what can go wrong at a stall; and reports after merging.
+"""Run the code blocks of docs/STALL.md, and test a stall's errors and merged reports.
 
-A fence's words say what a block is: `sh` commands that end, `sh running` the register, `typed` lines for it, `stop`
-Ctrl-C, `sh elsewhere` another machine. What the page cannot have is put in: a directory for /media/stick, and a port
-that nobody else has.
+A block's info string gives its type: `sh` runs to completion, `sh running` is the register, `typed` is its input,
+`stop` is Ctrl-C, and `sh elsewhere` runs on another machine. The test supplies a free port and a directory for
+/media/stick.
 """
 
 from __future__ import annotations
@@ -22,38 +22,33 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.programs import PATIENCE_S, TREE, Program, run
-from tests.system.processes import LOOPBACK, stop, until_in_step
+from tests.programs import PATIENCE_S, TREE, Program, run, run_ok, unwrap
+from tests.system.commands import READER
+from tests.system.deployment import create_office, enrol
+from tests.system.processes import LOOPBACK, stop, until_in_sync
 from tests.system.test_operating import Terminal
 
 PAGE: Final = TREE / "docs" / "STALL.md"
 STALL: Final = "reader.cli_stall:stall"
 REPORT: Final = "mesh.commands.report:report"
-VENUE: Final = "mesh.commands.venue:venue"
 _FENCE: Final = re.compile(r"^```(?P<words>\S[^\n]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 _ANSWERS: Final = {"float": "in the drawer", "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
-"""What the register says to each thing that the page types."""
+"""The expected response to each typed order."""
 
 
 def listening(pid: int) -> list[str]:
-    """Where a process can be reached over IP, as /proc has it: hexadecimal address and port."""
+    """Return a process's listening addresses, in the hexadecimal notation of /proc."""
     links = [str(path.readlink()) for path in Path(f"/proc/{pid}/fd").iterdir() if path.is_symlink()]
     found = []
     for name in ("tcp", "tcp6", "udp", "udp6"):
         for line in Path(f"/proc/{pid}/net/{name}").read_text(encoding="ascii").splitlines()[1:]:
-            (
-                _,
-                local,
-                _,
-                state,
-                *_,
-            ) = fields = line.split()
+            _, local, _, state, *_ = fields = line.split()
             if f"socket:[{fields[9]}]" in links and (state == "0A" or name.startswith("udp")):
                 found.append(local)
     return found
 
 
-class Place:
+class StallMachine:
     """The seller's machine: a directory, a browser, and the register once it runs."""
 
     def __init__(self, directory: Path) -> None:
@@ -81,7 +76,7 @@ class Place:
         path.write_text(f"#!/bin/sh\n{text}\n", encoding="utf-8")
         path.chmod(0o755)
 
-    def carry_out(self, words: str, text: str) -> None:
+    def execute(self, words: str, text: str) -> None:
         text = text.replace("/media/stick", str(self.directory / "stick"))
         match words.split():
             case ["sh", "running"]:
@@ -106,7 +101,7 @@ class Place:
                 raise AssertionError(words)
 
     def _browse(self) -> None:
-        """The browser was given a file that leads to the page: whoever lists processes must not see the key."""
+        """Follow the redirect file given to the browser, which keeps the key out of the process list."""
         assert select.select([self._browsed], [], [], PATIENCE_S)[0], "the browser was not started"
         opened = os.read(self._browsed, 4096).decode().strip()
         assert opened == (self.directory / "here" / "crepes" / "screen.html").as_uri()
@@ -136,8 +131,8 @@ class Place:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Iterator[Place]:
-    made = Place(tmp_path)
+def machine(tmp_path: Path) -> Iterator[StallMachine]:
+    made = StallMachine(tmp_path)
     yield made
     made.close()
 
@@ -145,14 +140,14 @@ def place(tmp_path: Path) -> Iterator[Place]:
 @pytest.mark.long
 @pytest.mark.proves("S3.1", "S3.3", "S3.12")
 @pytest.mark.full
-def test_a_stall_sells_as_the_page_says(place: Place) -> None:
+def test_a_stall_sells_as_the_page_says(machine: StallMachine) -> None:
     for match in _FENCE.finditer(PAGE.read_text(encoding="utf-8")):
-        place.carry_out(match["words"], match["text"])
-    printed = "".join(place.printed)
+        machine.execute(match["words"], match["text"])
+    printed = "".join(machine.printed)
     assert "change EUR 9.00" in printed
     assert re.search(r"DIFFERENCE +0\.00", printed)
     assert "Crêpe sugar: EUR 3.80, was EUR 3.50" in printed and "not sold any more: Cider 25 cl" in printed
-    with (place.directory / "here" / "takings.csv").open(encoding="utf-8-sig", newline="") as file:
+    with (machine.directory / "here" / "takings.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = list(csv.DictReader(file))
     assert {(row["product"], row["number"], row["amount"], row["VAT"], row["paid by"]) for row in rows} == {
         ("Crêpe sugar", "2", "7.00", "0.64", "cash"),
@@ -167,7 +162,7 @@ PRICES: Final = "product,price,vat\nBeer,6.50,20\n=1+1,2.00,10\n"
 
 @pytest.fixture(scope="module")
 def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One that was made and closed again. Its first opening found the port taken: the same command goes on."""
+    """A closed stall, created by repeating a command that first failed on a busy port."""
     directory = tmp_path_factory.mktemp("market") / "stall"
     prices = directory.with_name("prices.csv")
     prices.write_text(PRICES, encoding="utf-8")
@@ -184,7 +179,7 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (("open", "new"), "To create one, give its name"),
         (("open", "new", "--name", " "), "cannot be the stall's name"),
@@ -201,8 +196,8 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
     ],
 )
 @pytest.mark.full
-def test_what_cannot_be_meant_is_named_and_changes_nothing(
-    stall: Path, monkeypatch: pytest.MonkeyPatch, arguments: tuple[str, ...], said: str
+def test_invalid_arguments_are_reported_and_change_nothing(
+    stall: Path, monkeypatch: pytest.MonkeyPatch, arguments: tuple[str, ...], message: str
 ) -> None:
     monkeypatch.chdir(stall.parent)
     Path("wrong.csv").write_text("product,price\nBeer,dear\n", encoding="utf-8")
@@ -210,17 +205,17 @@ def test_what_cannot_be_meant_is_named_and_changes_nothing(
     before = sorted(stall.parent.iterdir())
     done = run(STALL, *arguments)
     assert done.returncode == 2
-    assert said in " ".join(done.stderr.split())
+    assert message in unwrap(done.stderr)
     assert sorted(stall.parent.iterdir()) == before
 
 
 @pytest.mark.full
-def test_a_full_disk_leaves_no_half_a_stall(tmp_path: Path, require_program: Callable[[str], str]) -> None:
-    # No file may grow beyond this: what a full disk is to a program.
+def test_full_disk_leaves_no_partial_stall(tmp_path: Path, require_program: Callable[[str], str]) -> None:
+    # A file size limit simulates a full disk.
     full = (require_program("prlimit"), "--fsize=20000", "--")
     done = run("tests.system.inside:enter", *full, STALL, "open", tmp_path / "stall", "--name", "Marie")
     assert done.returncode == 4
-    assert "writing to the disk failed" in " ".join(done.stderr.split())
+    assert "writing to the disk failed" in unwrap(done.stderr)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -228,21 +223,16 @@ def test_a_full_disk_leaves_no_half_a_stall(tmp_path: Path, require_program: Cal
 
 
 def reported(directory: Path, *options: str) -> list[dict[str, Any]]:
-    done = run(REPORT, directory, "--json", *options)
-    assert done.returncode == 0, done.stderr
-    return [json.loads(line) for line in done.stdout.splitlines()]
+    return [json.loads(line) for line in run_ok(REPORT, directory, "--json", *options).splitlines()]
 
 
 @pytest.mark.proves("S3.12", "S3.14")
 @pytest.mark.full
 def test_a_register_reports_the_same_offline_and_where_its_log_was_merged(tmp_path: Path) -> None:
-    office, bars = tmp_path / "office", (tmp_path / "bar-a", tmp_path / "bar-b")
-    assert run(VENUE, "init", office, "--name", "Field", "--zone", "field", "--per-tap-cap", "50").returncode == 0
-    for name, bar in zip(("Bar A", "Bar B"), bars, strict=True):
-        enrolled = ("enrol", name, "--role", "reader", "--venue", office, "--device", bar)
-        assert run(VENUE, *enrolled).returncode == 0
+    office = create_office(tmp_path / "office")
+    bars = [enrol(office, name, "reader") for name in ("Bar A", "Bar B")]
     sells = ("run", "--device", "none", "--json", "--no-mdns", *LOOPBACK)
-    with Program("reader.cli:reader", *sells, "--dir", bars[0]) as first:
+    with Program(READER, *sells, "--dir", bars[0]) as first:
         port = first.until("ready")["port"]
         for line, event in (
             ("float 50", "drawer"),
@@ -253,8 +243,8 @@ def test_a_register_reports_the_same_offline_and_where_its_log_was_merged(tmp_pa
             first.type(line)
             first.until(event)
         alone = reported(bars[0])
-        with Program("reader.cli:reader", *sells, "--dir", bars[1], "--peer", f"127.0.0.1:{port}") as second:
-            until_in_step(second, "Bar A")
+        with Program(READER, *sells, "--dir", bars[1], "--peer", f"127.0.0.1:{port}") as second:
+            until_in_sync(second, "Bar A")
             stop([second])
         stop([first])
     merged = reported(bars[1], "--of", "bar a")

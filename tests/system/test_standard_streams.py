@@ -15,14 +15,13 @@ import pytest
 from mesh.shell.service.status_socket import NotRunning, connect_status
 from mesh.shell.system.standard_input import take_fifo_backlog
 from tests.programs import PATIENCE_S, Program, free_udp_port, run
-from tests.system.bars import VENUE, WRISTBAND, make_venue
+from tests.system.commands import TAPMESH, WRISTBAND
+from tests.system.deployment import create_office, enrol
 
 
 @pytest.fixture
 def bar(tmp_path):
-    venue, roles = make_venue(tmp_path / "event", "Riverside"), ("--role", "reader", "--role", "till")
-    run(VENUE, "enrol", "Bar", *roles, "--venue", venue, "--device", tmp_path / "bar").check_returncode()
-    return tmp_path / "bar"
+    return enrol(create_office(tmp_path / "event"), "Bar", "reader", "till")
 
 
 @contextmanager
@@ -75,8 +74,8 @@ def test_reader_with_unwritable_output_takes_money_warns_and_stops_cleanly(bar, 
     with unwritable(kind) as out, reader_with_wristband(bar, stdin=subprocess.PIPE, stdout=out, stderr=out) as reader:
         os.write(reader.stdin.fileno(), b"topup 20\n")  # Piped before the reader is ready, and still carried out.
         until_status(bar, lambda status: status["own"]["here_only"]["taps"] and status["warnings"])
-        assert "WARNING: standard output" in run("mesh.cli:main", "status", bar).stdout
-        doctor = run("mesh.cli:main", "doctor", "--dir", bar, "--no-network", "--device", "none", "--json")
+        assert "WARNING: standard output" in run(TAPMESH, "status", bar).stdout
+        doctor = run(TAPMESH, "doctor", "--dir", bar, "--no-network", "--device", "none", "--json")
         assert ("output", "remark") in [(one["name"], one["outcome"]) for one in json.loads(doctor.stdout)["checks"]]
         reader.terminate()
         assert reader.wait(PATIENCE_S) == 0
@@ -112,7 +111,7 @@ def test_order_left_in_the_fifo_is_discarded_and_the_next_one_is_taken(bar, tmp_
             assert "discarded: topup 9.00; quit; topup 1." in next(events)["reason"]
             orders.write(b"topup 20.00\n")
             assert next(events)["amount_minor"] == 2000
-            assert "WARNING: orders from before" in run("mesh.cli:main", "status", bar).stdout
+            assert "WARNING: orders from before" in run(TAPMESH, "status", bar).stdout
 
 
 def test_input_from_a_file_is_not_discarded(tmp_path):

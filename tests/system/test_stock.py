@@ -1,4 +1,4 @@
-"""The stock from the office's list to the last one sold twice: real commands, a real service, and a shop."""
+"""Stock from delivery to overselling, with real commands, the settlement service and an online shop."""
 
 from __future__ import annotations
 
@@ -19,20 +19,13 @@ from mesh.core.kinds import Kind, Lane
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.read_only import inspect_directory
-from tests.programs import PATIENCE_S, Program, run
+from tests.programs import PATIENCE_S, Program, run_ok
 from tests.stocked import cash_sale
+from tests.system.commands import CATALOGUE, SETTLEMENT, STOCK
+from tests.system.deployment import create_office, enrol, publish_list, start_settlement
 
-VENUE: Final = "mesh.commands.venue:venue"
-STOCK: Final = "mesh.commands.stock:stock"
-SETTLEMENT: Final = "gateway.settlement.cli:settlement"
 PRICES: Final = "product;price\nBeer;6,50\nFries;4\nBeer 50 cl;7\n"
 DELIVERY: Final = "Bar;Product;Number\nbar a;beer;3\nBar A;Fries;10\n"
-
-
-def said(command: str, *arguments: str | Path) -> str:
-    done = run(command, *arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 class Event:
@@ -40,50 +33,44 @@ class Event:
 
     def __init__(self, directory: Path, delivery: str = DELIVERY) -> None:
         self.directory, self.office = directory, directory / "event"
-        (directory / "prices.csv").write_text(PRICES, encoding="utf-8")
         (directory / "stock.csv").write_text(delivery, encoding="utf-8")
-        said(VENUE, "init", self.office, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
-        said("mesh.commands.catalogue:catalogue", "publish", directory / "prices.csv", "--venue", self.office)
+        publish_list(create_office(self.office), CATALOGUE, PRICES)
 
     def deliver(self, *options: str) -> str:
-        return said(STOCK, "deliver", self.directory / "stock.csv", "--venue", self.office, *options)
-
-    def enrol(self, name: str, role: str) -> None:
-        said(VENUE, "enrol", name, "--role", role, "--venue", self.office, "--device", self.directory / name)
+        return run_ok(STOCK, "deliver", self.directory / "stock.csv", "--venue", self.office, *options)
 
     def enrol_all(self) -> None:
         for name, role in (("Bar A", "reader"), ("gate", "gateway"), ("settlement", "settlement")):
-            self.enrol(name, role)
+            enrol(self.office, name, role)
 
     def service(self) -> Program:
-        directory = self.directory / "settlement"
-        return Program(SETTLEMENT, "run", "--dir", directory, "--listen", "127.0.0.1:0", "--shop", "0", "--json")
+        return start_settlement(self.directory / "settlement", "--shop", "0")
 
     def stock(self) -> Any:
-        return json.loads(said(SETTLEMENT, "stock", "--dir", self.directory / "settlement", "--json"))["stock"]
+        return json.loads(run_ok(SETTLEMENT, "stock", "--dir", self.directory / "settlement", "--json"))["stock"]
 
     def forward(self, address: str, directory: Path) -> None:
-        """What a gateway does with the logs of a device."""
-        look = inspect_directory(directory)
-        runs = [
-            OfferedBatch(one.log_id, len(one.ids), encode_batch(one.entries))
-            for log in look.logs()
-            for one in look.batches(log)
+        """Upload a device's logs, as a gateway would."""
+        stores = inspect_directory(directory)
+        batches = [
+            OfferedBatch(batch.log_id, len(batch.ids), encode_batch(batch.entries))
+            for log in stores.logs()
+            for batch in stores.batches(log)
         ]
 
         async def post() -> None:
             client = SettlementClient(load_identity(self.directory / "gate"), parse_upstream(address))
-            answer = await client.post_runs(runs)
+            answer = await client.post_runs(batches)
             assert {outcome.code for outcome in answer.outcomes} == {BatchStatus.ACCEPTED}
             await client.close()
 
         trio.run(post)
 
     def sell(self, number: int, beers: int) -> None:
-        """A receipt of Bar A, which has no network."""
+        """Record an offline sale at Bar A."""
 
         async def sign() -> None:
-            async with open_device(self.directory / "Bar A") as device:
+            async with open_device(self.directory / "bar-a") as device:
                 await device.append(Lane.MONEY, Kind.SALE, cash_sale("Bar A", number, {1: beers}).encode())
 
         trio.run(sign)
@@ -108,19 +95,19 @@ class Shop:
 
 
 @pytest.mark.full
-def test_list_given_twice_is_recorded_once_unless_the_same_came_again(tmp_path: Path) -> None:
+def test_repeated_delivery_is_recorded_only_with_the_again_flag(tmp_path: Path) -> None:
     event = Event(tmp_path)
     assert "Recorded 2 lines, for bar a." in event.deliver()
     assert "each gets the deliveries when it joins" in event.deliver("--again")
-    event.enrol("Bar A", "reader")
+    enrol(event.office, "Bar A", "reader")
     assert "recorded before" in event.deliver()
-    shown = said(STOCK, "show", "--venue", event.office).split()
+    shown = run_ok(STOCK, "show", "--venue", event.office).split()
     assert shown == ["Bar", "A", "Beer", "6", "Bar", "A", "Fries", "20"]
 
 
 @pytest.mark.proves("S3.9", "S3.17")
 @pytest.mark.full
-def test_last_beer_sold_at_the_bar_and_online_is_oversold_by_one_by_name(tmp_path: Path) -> None:
+def test_overselling_is_reported_with_the_online_order(tmp_path: Path) -> None:
     event = Event(tmp_path)
     event.deliver()
     event.enrol_all()
@@ -128,7 +115,7 @@ def test_last_beer_sold_at_the_bar_and_online_is_oversold_by_one_by_name(tmp_pat
         shop, address = Shop(service.until("shop")), service.until("ready")["address"]
         event.forward(address, event.office / "manager")
         event.sell(1, beers=2)
-        event.forward(address, tmp_path / "Bar A")
+        event.forward(address, tmp_path / "bar-a")
         event.sell(2, beers=1)
         taken = shop.take("web-7", 1)
         assert taken == (
@@ -140,7 +127,7 @@ def test_last_beer_sold_at_the_bar_and_online_is_oversold_by_one_by_name(tmp_pat
         service.kill()
     with event.service() as service:
         shop, address = Shop(service.until("shop")), service.until("ready")["address"]
-        event.forward(address, tmp_path / "Bar A")
+        event.forward(address, tmp_path / "bar-a")
         assert (shop.take("web-7", 1), shop.take("web-8", 1)) == (taken, refused), "the same answers as before"
         beer, _ = event.stock()
         assert (beer["left"], beer["oversold"], beer["oversold_by"]) == (0, 1, [{"order": "web-7", "number": 1}])
@@ -149,6 +136,6 @@ def test_last_beer_sold_at_the_bar_and_online_is_oversold_by_one_by_name(tmp_pat
     beer, fries = event.stock()
     assert (beer["sold"], beer["left"], beer["oversold"], fries["left"]) == (3, 0, 0, 10)
     files = [tmp_path / "stock-left.csv", tmp_path / "sales.csv"]
-    said(SETTLEMENT, "stock", "--dir", tmp_path / "settlement", "--csv", files[0], "--sales", files[1])
+    run_ok(SETTLEMENT, "stock", "--dir", tmp_path / "settlement", "--csv", files[0], "--sales", files[1])
     assert files[0].read_text("utf-8-sig").splitlines()[1] == "Bar A,Beer,3,3,0,0,0,"
     assert files[1].read_text("utf-8-sig").splitlines()[1:] == ["Bar A,Beer,1,,2,0", "Bar A,Beer,2,,1,0"]

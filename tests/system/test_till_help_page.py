@@ -1,4 +1,4 @@
-"""A till's page where a wristband was copied: a button for each thing that staff can do, and back to selling."""
+"""The till's page offers buttons to resolve a cloned wristband, and to return to selling."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def test_there_is_a_unit_for_each_program_that_runs_all_night() -> None:
 
 @pytest.fixture
 def laid_out(tmp_path: Path) -> Path:
-    """The units as they would be installed, with a program that is there on every machine in our command's place."""
+    """A copy of the units that runs /bin/true instead of tapmesh."""
     for path in UNITS.iterdir():
         text = path.read_text(encoding="utf-8").replace(COMMAND, "/bin/true")
         (tmp_path / path.name.replace("@.", "@bar-a.")).write_text(text, encoding="utf-8")
@@ -67,7 +67,7 @@ def test_unit_is_valid_and_confined(name: str, laid_out: Path, require_program: 
 
 
 @pytest.mark.parametrize("name", SERVICES)
-def test_unit_starts_a_command_as_it_is_with_the_directory_that_it_may_write(name: str) -> None:
+def test_unit_runs_a_valid_command_in_its_state_directory(name: str) -> None:
     service = _settings(name, "Service")
     (line,) = service["ExecStart"]
     program, *words = shlex.split(line.replace("%i", "bar-a"))
@@ -81,7 +81,7 @@ def test_unit_starts_a_command_as_it_is_with_the_directory_that_it_may_write(nam
 
 
 @pytest.mark.parametrize("name", SERVICES)
-def test_unit_waits_for_an_address_that_comes_late_and_gives_up_on_a_disk_that_stays_broken(name: str) -> None:
+def test_unit_restarts_for_at_least_fifteen_minutes_but_not_for_ever(name: str) -> None:
     service, unit = _settings(name, "Service"), _settings(name, "Unit")
     assert service["Restart"] == ["on-failure"]
     assert "RestartPreventExitStatus" not in service

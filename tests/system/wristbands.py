@@ -1,4 +1,4 @@
-"""A wristband that is held to a reader, leaves it, and is held there again."""
+"""Wait for a reader to detect that a wristband was removed."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Final
 from tests.programs import Program
 
 ORDERS: Final = 3
-"""Between two of them the reader looks once for a wristband; the first look may have begun before it was taken away."""
+"""The reader polls once between two orders, and the first poll may have begun before the removal."""
 
 
 def until_gone(reader: Program) -> None:
-    """Wait until the reader knows that its wristband was taken away; an order that was declined is given up."""
+    """Wait until the reader has detected the removal. This cancels any declined order."""
     for _ in range(ORDERS):
         reader.type("cancel")
         while (notice := reader.until("amber")["notice"]) != "nothing_to_cancel":
