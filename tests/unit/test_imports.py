@@ -20,7 +20,7 @@ from mesh._released_names import MOVED_MODULES
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 
-FOUNDATION: Final = ("mesh.errors", "mesh.limits", "mesh.redaction")
+FOUNDATION: Final = ("mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = tuple(
