@@ -58,7 +58,7 @@ async def _run_gateway(addresses: list[AnyAddress], program: Program) -> None:
                 case ["quit"]:
                     return
                 case _:
-                    text = f"unknown command {line!r}; there are: status, resend, quit"
+                    text = f"unknown command {line!r}; commands: status, resend, quit"
                     program.emit("unknown", text, command=line)
 
 

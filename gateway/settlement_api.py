@@ -135,7 +135,7 @@ def decode_succession_request(body: bytes) -> SuccessionRequest:
                 _parse_byte_strings(receipts, EVIDENCE_PER_REQUEST_MAX, "receipts"),
             )
         case _:
-            raise BadSettlementMessage("a succession request is [epochs, successions, receipts]")
+            raise BadSettlementMessage("a succession request must be [epochs, successions, receipts]")
 
 
 def encode_upload(runs: Sequence[OfferedBatch]) -> bytes:
@@ -146,7 +146,9 @@ def decode_upload(body: bytes) -> list[OfferedBatch]:
     """Parse an upload. The entries in each batch are validated later, when they are stored."""
     items = decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX)
     if not 1 <= len(items) <= limits.UPSTREAM_RUNS_PER_BATCH_MAX:
-        raise BadSettlementMessage(f"an upload has 1 to {limits.UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}")
+        raise BadSettlementMessage(
+            f"an upload must have 1 to {limits.UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}"
+        )
     return [_parse_batch(item) for item in items]
 
 
@@ -172,7 +174,7 @@ def decode_upload_response(body: bytes, runs_count: int) -> UploadResponse:
         case [bytes(epoch), list(outcomes), list(receipts)] if len(outcomes) == runs_count:
             return UploadResponse(_parse_epoch(epoch), tuple(map(_parse_result, outcomes)), _parse_statements(receipts))
         case _:
-            raise BadSettlementMessage("an upload response is [epoch, one result per batch, acknowledgements]")
+            raise BadSettlementMessage("an upload response must be [epoch, one result per batch, acknowledgements]")
 
 
 def _parse_result(item: object) -> BatchResult:
@@ -189,7 +191,7 @@ def _parse_result(item: object) -> BatchResult:
                 message,
             )
         case _:
-            raise BadSettlementMessage("a batch result is [code, stored, known, set_aside, need_from, sentence]")
+            raise BadSettlementMessage("a batch result must be [code, stored, known, set_aside, need_from, sentence]")
 
 
 def encode_heads(answer: HeadsResponse) -> bytes:
@@ -242,19 +244,19 @@ def _parse_statements(items: Sequence[object]) -> tuple[bytes, ...]:
 def _parse_byte_strings(items: Sequence[object], count_max: int, label: str) -> tuple[bytes, ...]:
     strings = tuple(item for item in items if isinstance(item, bytes))
     if len(strings) != len(items) or len(items) > count_max:
-        raise BadSettlementMessage(f"{label} are byte strings, at most {count_max}")
+        raise BadSettlementMessage(f"{label} must be at most {count_max} byte strings")
     return strings
 
 
 def _parse_epoch(value: bytes) -> bytes:
     if len(value) != STORE_EPOCH_BYTES:
-        raise BadSettlementMessage(f"a store epoch has {STORE_EPOCH_BYTES} bytes")
+        raise BadSettlementMessage(f"a store epoch must have {STORE_EPOCH_BYTES} bytes")
     return value
 
 
 def _parse_int(value: object, maximum: int) -> int:
     if type(value) is not int or not 0 <= value <= maximum:
-        raise BadSettlementMessage(f"an integer from 0 to {maximum} is required here")
+        raise BadSettlementMessage(f"expected an integer from 0 to {maximum}")
     return value
 
 

@@ -154,7 +154,7 @@ def _create(directory: Path, name: str | None, prices: Path | None, code: str, n
     if name is None:
         raise NoStall(
             f"there is no stall in {directory} yet. To create one, give its name: tapmesh stall open {directory} "
-            "--name 'Crêpes Marie'. Nothing was made"
+            "--name 'Crêpes Marie'. Nothing was created"
         )
     currency = known_currency(code)
     products = [] if prices is None else read_prices(_read_price_file(prices), currency)
@@ -172,8 +172,8 @@ def _reopen(directory: Path, name: str | None, prices: Path | None, currency: st
     stall_name = load_identity(directory).certificate.name
     if name is not None and plain_name(name) != stall_name:
         raise StallMismatch(
-            f"the stall in {directory} is called {stall_name!r}, and keeps that name; nothing was changed. Another "
-            "stall needs another directory"
+            f"the stall in {directory} is called {stall_name!r} and cannot be renamed; nothing was changed. Use "
+            "another directory for a new stall"
         )
     if currency is not None and known_currency(currency) != (stall_currency := trio.run(current_prices, directory)[0]):
         raise StallMismatch(
@@ -241,7 +241,7 @@ class _Greeting:
         echo(f"{self._name} is open. Its page, for this machine's browser:")
         echo(f"  {address}")
         if self._has_open_drawer:
-            echo("The drawer was not counted at the end, so the day goes on. You can sell.")
+            echo("The drawer has no closing count, so the previous day continues. You can sell.")
         else:
             echo("First count the money in the drawer, and type it here, for example:  float 100")
         echo("In the evening count it again, and type:  count 82.50      Then Ctrl-C closes the register.")

@@ -83,7 +83,7 @@ def new(file: Path, serial: str | None, chip: str) -> None:
     """Create a blank wristband image."""
     with exit_on_error():
         if file.exists():
-            raise BadImage(f"{file} is there already, and a wristband is not overwritten: choose another file")
+            raise BadImage(f"{file} already exists and will not be overwritten: choose another file")
         save_image(file, blank_image(_parse_serial(serial), Chip(chip)))
 
 
@@ -169,4 +169,4 @@ def _parse_serial(text: str | None) -> bytes | None:
     try:
         return bytes.fromhex(text)
     except ValueError as error:
-        raise BadImage(f"'{text}' is not a serial: give 16 hexadecimal digits") from error
+        raise BadImage(f"invalid serial '{text}': expected 16 hexadecimal digits") from error

@@ -68,7 +68,7 @@ class SimulatedTerminal:
             except BadCaisseMessage as error:
                 self._output.emit("misunderstood", f"a request cannot be read: {error}", why=str(error))
             except trio.BrokenResourceError:
-                self._output.emit("gone", "the till has gone away")
+                self._output.emit("gone", "the till disconnected")
 
     async def _serve(self, stream: trio.abc.Stream, request: dict[str, str]) -> None:
         if not request[Tag.AMOUNT].isdecimal():
@@ -104,7 +104,7 @@ class SimulatedTerminal:
         try:
             listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
         except OSError as error:
-            raise LocalError(f"nothing can listen on port {port} ({error}): choose another one with --port") from error
+            raise LocalError(f"cannot listen on port {port} ({error}): choose another one with --port") from error
         port = listeners[0].socket.getsockname()[1]
         self._output.emit("listening", f"a simulated card terminal listens on {LOOPBACK}:{port}", port=port)
         async with trio.open_nursery() as nursery, aclosing(input_lines()) as lines:
@@ -121,7 +121,7 @@ def simulated_terminal(port: int, does: str, as_json: bool) -> None:
     """Simulate a card terminal on 127.0.0.1. Type a behaviour on standard input to switch to it."""
     with exit_on_error():
         if _BEHAVIOUR_PATTERN.fullmatch(does) is None:
-            raise LocalError(f"a terminal cannot do {does!r}: choose one of {', '.join(BEHAVIOURS)}")
+            raise LocalError(f"unknown behaviour {does!r}: choose one of {', '.join(BEHAVIOURS)}")
         terminal = SimulatedTerminal(Output(as_json))
         terminal.handle_command(does)
         run_interruptible(partial(terminal.run, port))

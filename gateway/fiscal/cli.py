@@ -115,7 +115,7 @@ async def _set_up(
 ) -> list[str]:
     if not key_path(directory).exists():
         if key is None:
-            raise LocalError("the account's key is needed the first time: --key FILE. Nothing was sent")
+            raise LocalError("the first setup requires the account's API key: --key FILE. Nothing was sent")
         await provisioner.create_unit_key(service.make_client_factory(address, key).client(), directory)
     outbox.keep_fact(service.API, address)
     return await provisioner.systems(service.load_client_factory(outbox, directory).client(), outbox)
@@ -152,7 +152,7 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
             text = (
                 None
                 if progress.waiting
-                else f"{progress.register}: all is declared, up to receipt {progress.sale.receipt}"
+                else f"{progress.register}: all sales are declared, up to receipt {progress.sale.receipt}"
             )
             output.emit(
                 "declared", text, register=progress.register, receipt=progress.sale.receipt, waiting=progress.waiting
@@ -168,7 +168,7 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
             async with trio.open_nursery() as nursery:
                 start = partial(service.run_agent, takes_over=takes_over, timeout_s=patience_s)
                 systems: int = await nursery.start(start, directory, on_progress, warn)
-                output.emit("ready", f"READY: the sales of {systems} registers are sent", systems=systems)
+                output.emit("ready", f"READY: sending the sales of {systems} registers", systems=systems)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
@@ -281,11 +281,11 @@ def check(file: Path, root: Path) -> None:
     with exit_on_error():
         authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
         summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
-    echo(f"{summary.entries} entries verified. {summary.declared} of {summary.sales} sales have the API's answer")
+    echo(f"{summary.entries} entries verified. {summary.declared} of {summary.sales} sales have an API response")
 
 
 def _load_company(outbox: FiscalOutbox) -> Company:
     text = outbox.fact(COMPANY)
     if text is None:
-        raise NotSetUp("nothing was set up here yet: run 'tapmesh fiscal setup' first")
+        raise NotSetUp("the fiscal agent is not set up: run 'tapmesh fiscal setup' first")
     return read_company(text.encode())

@@ -73,14 +73,12 @@ def read_company(data: bytes) -> Company:
     try:
         document = tomllib.loads(decode_text(data))
     except (ValueError, RecursionError) as error:
-        raise BadCompany(
-            f"the company's file is not TOML: {error}. 'tapmesh fiscal setup --example' shows one"
-        ) from error
+        raise BadCompany(f"the company file is not TOML: {error}. See 'tapmesh fiscal setup --example'") from error
     company = _require_table(document, "company")
     siren = _require_text(company, "siren", r"[0-9]{9}", "9 digits")
     entries = document.get("location")
     if not isinstance(entries, list) or not entries:
-        raise _invalid("there is no [[location]]")
+        raise _invalid("[[location]] is missing")
     locations = tuple(_parse_location(entry, siren) for entry in entries)
     registers = [name for location in locations for name in location.registers]
     if len(set(registers)) < len(registers) or len(registers) > _REGISTERS_MAX:
@@ -101,34 +99,34 @@ def read_company(data: bytes) -> Company:
 
 def _parse_location(entry: object, siren: str) -> Location:
     if not isinstance(entry, Mapping):
-        raise _invalid("a location is a table: [[location]]")
+        raise _invalid("each location must be a table: [[location]]")
     name = _require_text(entry, "name")
     if len(name) > _LOCATION_CHARS_MAX:
-        raise _invalid(f"the API takes at most {_LOCATION_CHARS_MAX} characters for a location, and {name!r} is longer")
+        raise _invalid(f"a location name must have at most {_LOCATION_CHARS_MAX} characters: {name!r} is too long")
     siret = _require_text(entry, "siret", r"[0-9]{14}", "14 digits")
     if not siret.startswith(siren):
-        raise _invalid(f"a siret begins with the company's siren, and {siret} does not begin with {siren}")
+        raise _invalid(f"siret {siret} must begin with the company's siren, {siren}")
     registers = entry.get("registers")
     if not isinstance(registers, list) or not all(isinstance(register, str) and register for register in registers):
-        raise _invalid(f'{name!r} needs its registers: registers = ["Bar A", "Bar B"]')
+        raise _invalid(f'{name!r} must list its registers: registers = ["Bar A", "Bar B"]')
     return Location(name, siret, tuple(registers))
 
 
 def _require_table(document: Mapping[str, object], name: str) -> Mapping[str, object]:
     table = document.get(name)
     if not isinstance(table, Mapping):
-        raise _invalid(f"there is no [{name}]")
+        raise _invalid(f"[{name}] is missing")
     return table
 
 
 def _require_text(table: Mapping[str, object], name: str, pattern: str = "", rule: str = "") -> str:
     value = table.get(name)
     if not isinstance(value, str) or not 1 <= len(value) <= _TEXT_CHARS_MAX or not value.isprintable():
-        raise _invalid(f"{name} must be a text of 1 to {_TEXT_CHARS_MAX} characters")
+        raise _invalid(f"{name} must be a string of 1 to {_TEXT_CHARS_MAX} characters")
     if pattern and re.fullmatch(pattern, value) is None:
         raise _invalid(f"{name} must be {rule}, not {value!r}")
     return value
 
 
 def _invalid(reason: str) -> BadCompany:
-    return BadCompany(f"in the company's file {reason}. Nothing was sent. 'tapmesh fiscal setup --example' shows one")
+    return BadCompany(f"invalid company file: {reason}. Nothing was sent. See 'tapmesh fiscal setup --example'")

@@ -20,7 +20,7 @@ def french_mistakes(prices: Sequence[PriceRow]) -> Iterator[tuple[str, str]]:
         for rate in (product.rate, product.away_rate):
             if rate is not None and rate not in FRENCH_RATES:
                 known = ", ".join(format_percentage(known) for known in sorted(FRENCH_RATES, reverse=True))
-                yield product.name, f"France has no VAT of {format_percentage(rate)} %: there are {known}"
+                yield product.name, f"France has no VAT rate of {format_percentage(rate)} %: the rates are {known}"
         if product.rate is None and product.name.casefold() not in deposits:
             yield product.name, "its VAT is missing: only deposits, such as cups, are exempt"
         if not sanitise_text(product.name, TEXT_CHARS_MAX):
@@ -28,5 +28,5 @@ def french_mistakes(prices: Sequence[PriceRow]) -> Iterator[tuple[str, str]]:
     if not any(product.name.casefold() == OPEN_PRODUCT.casefold() and product.rate is not None for product in prices):
         yield (
             "",
-            (f"it needs a line {OPEN_PRODUCT!r} with its VAT: an amount that staff types is declared as that product"),
+            f"it needs a line {OPEN_PRODUCT!r} with a VAT rate: manual amounts are declared as that product",
         )

@@ -115,7 +115,7 @@ async def _probe_extended_replay(session: ProbeSession) -> ProbeFinding:
     await session.renew_anchor(question)
     _, seed = await session.replay(question, session.intention(EVENT))
     response, _ = await session.replay(question, session.intention(EVENT), seed=seed, age_s=9)
-    return ProbeFinding(question, _yes_or_no(response.is_accepted, response.message, "the agent never does"))
+    return ProbeFinding(question, _yes_or_no(response.is_accepted, response.message, "the agent never does this"))
 
 
 async def _probe_replay_without_outage(session: ProbeSession) -> ProbeFinding:
@@ -123,7 +123,7 @@ async def _probe_replay_without_outage(session: ProbeSession) -> ProbeFinding:
     await session.renew_anchor(question)
     response, _ = await session.replay(question, session.intention(EVENT))
     return ProbeFinding(
-        question, _yes_or_no(response.is_accepted, response.message, "late_after_s says which sales are late")
+        question, _yes_or_no(response.is_accepted, response.message, "late_after_s determines which sales are late")
     )
 
 
@@ -144,7 +144,7 @@ async def _probe_sums(session: ProbeSession) -> ProbeFinding:
 
 
 async def _probe_vat_codes(session: ProbeSession) -> ProbeFinding:
-    question = "Which rates of VAT does the system have?"
+    question = "Which VAT rates does the system have?"
     rates = ", ".join(
         f"{format_percentage(rate)} % {code}" for rate, code in sorted(session.codes.by_rate.items(), reverse=True)
     )

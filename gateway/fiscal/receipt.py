@@ -36,7 +36,7 @@ class VatCodes:
             return None
         if rate not in self.by_rate:
             raise NoVatCode(
-                f"the fiscal API has no VAT of {format_percentage(rate)} % for this register, so its sales are "
+                f"the fiscal API has no VAT rate of {format_percentage(rate)} % for this register, so its sales are "
                 "blocked. Correct the price list for new sales, and ask support how to declare the old ones"
             )
         return self.by_rate[rate]

@@ -173,7 +173,7 @@ def _refund_operation(order: Order, original: Order) -> RecordOperation:
 def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | None) -> list[NamedLine]:
     lines = order.lines if order.catalogue else _apply_open_product(order.lines, prices)
     if order.catalogue and (prices is None or prices.digest != order.catalogue):
-        raise NoPriceList(f"price list {order.catalogue.hex()[:8]} has not arrived here; its sales wait for it")
+        raise NoPriceList(f"price list {order.catalogue.hex()[:8]} has not arrived yet; its sales stay queued")
     numbers = range(1, len(lines) + 1) if original is None else _original_line_numbers(order, original.order)
     return [NamedLine(line, _line_text(line, prices), number) for line, number in zip(lines, numbers, strict=True)]
 
@@ -184,8 +184,8 @@ def _apply_open_product(lines: Sequence[OrderLine], prices: Catalogue | None) ->
     open_product = next((product for product in products if product.name.casefold() == OPEN_PRODUCT.casefold()), None)
     if open_product is None:
         raise NoPriceList(
-            f"an amount was typed, and the price list has no product {OPEN_PRODUCT!r} to give its VAT. Publish "
-            f"a list with one: the sale waits for it"
+            f"an amount was entered manually, but the price list has no product {OPEN_PRODUCT!r} to supply its VAT "
+            "rate. The sale stays queued until such a list is published"
         )
     nets = net_amounts([(line.gross_minor, open_product.rate) for line in lines])
     return [

@@ -132,9 +132,7 @@ def load_register_config(outbox: FiscalOutbox, system: FiscalSystem, root: Venue
     try:
         zone = ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError) as error:
-        raise LocalError(
-            f"this machine does not know the time zone {name!r}: is the package tzdata installed?"
-        ) from error
+        raise LocalError(f"unknown time zone {name!r}: is the tzdata package installed?") from error
     settings = load_settings(outbox)
     return Declared(system.register, zone, _codes(json.loads(system.rates), settings.exemption), settings, root.is_test)
 
@@ -211,8 +209,8 @@ async def _take_over(
     if used and acks is None:
         names = ", ".join(agent.register for agent in used)
         raise UsedElsewhere(
-            f"another agent may have sent sales of {names}. Two at once would break their chains. Be sure that it has "
-            f"stopped for good, then start this one with --take-over"
+            f"another agent may have sent sales of {names}. Concurrent agents would break the record chains. Make sure "
+            "that it has stopped permanently, then start this one with --take-over"
         )
     records = {record.entry: record for record in remote_records}
     newest = {} if acks is None else await trio.to_thread.run_sync(acks.newest)

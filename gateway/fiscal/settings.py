@@ -66,7 +66,7 @@ class Settings:
         """Return a copy with one setting changed, or raise :class:`BadFiscalSetting`."""
         known = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in known:
-            raise BadFiscalSetting(f"there is no setting {name!r}: choose from {', '.join(known)}")
+            raise BadFiscalSetting(f"unknown setting {name!r}: choose from {', '.join(known)}")
         kind = type(known[name])
         try:
             changed = replace(self, **{name: kind(value)})

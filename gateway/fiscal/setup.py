@@ -47,7 +47,7 @@ class ApiResource:
 
 def read_key(path: Path) -> ApiKey:
     """Read an API key and its secret from a private two-line file."""
-    text = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the key of the fiscal API")
+    text = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the fiscal API key")
     match text.decode("utf-8", "replace").split():
         case [key, secret]:
             return ApiKey(key, secret)
@@ -77,7 +77,9 @@ class Setup:
             case {"key": str(key), "secret": str(secret)}:
                 write_new_file(key_path(directory), f"{key}\n{secret}\n".encode(), private=True)
             case _:
-                raise SetupFailed(f"the API gave no secret for the new key (trace {created.trace}): run this again")
+                raise SetupFailed(
+                    f"the API returned no secret for the new key (trace {created.trace}): run this command again"
+                )
         self._report(f"a key for {name}, in {key_path(directory)}")
 
     async def systems(self, client: FiscalClient, outbox: FiscalOutbox) -> list[str]:

@@ -80,7 +80,7 @@ def _check_writable(journal: Path) -> None:
 @click.option("--systems", type=click.IntRange(0, 1_000), default=0, help="Provision this many systems at startup.")
 @click.option("--set", "chosen", multiple=True, metavar="NAME=VALUE", help="Override an undocumented behaviour.")
 @click.option("--does", default="", metavar="TROUBLE", help="Initial fault, for example: always busy 3.")
-@click.option("--clock", default="now", help="For example +23h, or a time with its zone.")
+@click.option("--clock", default="now", help="An offset such as +23h, or a time with a UTC offset.")
 @click.option(
     "--journal", type=click.Path(dir_okay=False, path_type=Path), help="Append received records to this file."
 )

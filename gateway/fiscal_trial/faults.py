@@ -37,7 +37,7 @@ class ApiFault:
 
 
 HELP: Final = {
-    "refuse STATUS": f"answers with one of {', '.join(map(str, CODES))}; the request is not processed",
+    "refuse STATUS": f"responds with one of {', '.join(map(str, CODES))}; the request is not processed",
     "busy SECONDS": "answers 429 with Retry-After; the request is not processed",
     "down [SECONDS]": "answers 503 with Retry-After; the request is not processed",
     "stall": "never responds, and processes the request after the client disconnects",
@@ -76,5 +76,5 @@ def parse_clock_offset(text: str, now: datetime, offset: timedelta) -> timedelta
             offset = datetime.fromisoformat(text) - now
         _ = now + offset
     except (ValueError, TypeError, OverflowError):
-        raise ValueError("type clock and +23h, -5m, 2026-07-04T21:10:05+02:00, or now") from None
+        raise ValueError("clock takes +23h, -5m, 2026-07-04T21:10:05+02:00, or now") from None
     return offset

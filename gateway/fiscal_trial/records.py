@@ -42,15 +42,11 @@ def accept_online(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse
     chain = commissioned_chain(state, system, call.account)
     if chain.outage and chain.outage.remaining:
         remaining = chain.outage.remaining
-        raise TrialApiError(
-            422, f"{remaining} records of the outage are still to be replayed, and all must come in their order"
-        )
+        raise TrialApiError(422, f"{remaining} records of the outage are still to be replayed, in their original order")
 
     def resolve(reference: Mapping[str, str]) -> TrialRecord:
         if "offset" in reference:
-            raise TrialApiError(
-                422, "record.offset belongs to replayed records: online, record.id alone names a record"
-            )
+            raise TrialApiError(422, "record.offset is only allowed in replayed records: online, use record.id alone")
         return require_record(chain, reference["id"])
 
     record, chain = append_record(state, chain, call, IncomingRecord(call.content, resolve))
@@ -102,15 +98,17 @@ def append_record(
 
 def _require_open_intention(record: TrialRecord) -> TrialRecord:
     if record.content["type"] != "INTENTION" or record.operation != "TRANSACTION":
-        raise TrialApiError(422, "a TRANSACTION must name an INTENTION of type TRANSACTION that came before it")
+        raise TrialApiError(422, "a TRANSACTION must refer to an earlier INTENTION of type TRANSACTION")
     if record.used_in:
-        raise TrialApiError(422, f"this intention was closed by record {record.used_in}: each is closed once")
+        raise TrialApiError(422, f"this intention was already closed by record {record.used_in}")
     return record
 
 
 def _require_receipt(record: TrialRecord) -> TrialRecord:
     if record.operation != "RECEIPT":
-        raise TrialApiError(422, f"this operation must name a RECEIPT, and record {record.id} is {record.operation}")
+        raise TrialApiError(
+            422, f"this operation must refer to a RECEIPT, but record {record.id} is {record.operation}"
+        )
     return record
 
 
@@ -129,7 +127,7 @@ def get_records(state: TrialState, call: ValidatedCall) -> TrialResponse:
     if call.id:
         matches = [record for record in visible if call.id in {record.id, record.replay}]
         if not matches:
-            raise TrialApiError(404, f"there is no record {call.id} that this token may see")
+            raise TrialApiError(404, f"no record {call.id} is visible to this token")
         return TrialResponse(200, render_record(matches[0]))
     visible.sort(key=lambda record: (record.signed_at, record.number), reverse=True)
     begin, limit = (call.content.get(name, "") for name in ("token", "limit"))
@@ -148,7 +146,7 @@ def _system_of(state: TrialState, call: ValidatedCall) -> str:
     for system in _visible_systems(state, call):
         if id_ in state.chains[system].records:
             return system
-    raise TrialApiError(404, f"there is no record {id_}: the INTENTION comes before its TRANSACTION")
+    raise TrialApiError(404, f"unknown record {id_}: the INTENTION must precede its TRANSACTION")
 
 
 def _visible_systems(state: TrialState, call: ValidatedCall) -> list[str]:

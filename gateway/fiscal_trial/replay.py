@@ -27,7 +27,7 @@ def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialRespon
     _check_time(outage, recorded_at, call.now)
     if operation["seed"] != outage.seed:
         origin = (
-            "the hash of the record before" if outage.ids else "the journal signature of the last record made online"
+            "the hash of the previous record" if outage.ids else "the journal signature of the last record made online"
         )
         raise TrialApiError(422, f"the seed of record {len(outage.ids)} of this outage must be {origin}: {outage.seed}")
     expected_hash = replay_hash(call.content, state.settings.replay_hash, state.settings.replay_base64)
@@ -39,7 +39,7 @@ def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialRespon
     remaining = int(call.headers["x-replay-remaining"])
     _check_remaining(state, outage, remaining)
     if content["type"] == "INTENTION" and content["system"]["id"] != system:
-        raise TrialApiError(422, "the replayed INTENTION names another system than the REPLAY that wraps it")
+        raise TrialApiError(422, "the replayed INTENTION and the REPLAY that wraps it refer to different systems")
 
     def resolve(reference: Mapping[str, str]) -> TrialRecord:
         return _resolve_reference(state, chain, outage, reference)
@@ -70,15 +70,13 @@ def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> Outage
         )
         if not is_over:
             return outage
-        raise TrialApiError(
-            422, "this outage is over: the next one is anchored to a record that was made online after it"
-        )
+        raise TrialApiError(422, "this outage is over: the next one must be anchored to a later online record")
     if outage and outage.remaining:
         raise TrialApiError(
             422, f"{outage.remaining} records of the outage after {outage.anchor} are still to be replayed"
         )
     if not chain.online:
-        raise TrialApiError(422, "this system has made no record online yet, so nothing anchors an outage")
+        raise TrialApiError(422, "this system has no online record yet to anchor an outage")
     if anchor not in (chain.online[-1:] if state.settings.first_anchor is settings.FirstAnchor.LAST else chain.online):
         raise TrialApiError(422, f"operation.record.id must be the last record made online: {chain.online[-1]}")
     return OutageReplay(anchor, chain.records[anchor].signature)
@@ -86,13 +84,15 @@ def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> Outage
 
 def _check_time(outage: OutageReplay, recorded_at: datetime, now: datetime) -> None:
     if recorded_at > now:
-        raise TrialApiError(422, f"recorded_at lies in the future: here it is {now.isoformat(timespec='seconds')}")
+        raise TrialApiError(
+            422, f"recorded_at is in the future: the server time is {now.isoformat(timespec='seconds')}"
+        )
     if now - recorded_at > DAY:
         raise TrialApiError(
             422, "recorded_at is more than 24 hours ago: the system must be decommissioned and replaced"
         )
     if outage.recorded_at and recorded_at < outage.recorded_at:
-        raise TrialApiError(422, "recorded_at is before that of the record before: replay in the original order")
+        raise TrialApiError(422, "recorded_at is earlier than in the previous record: replay in the original order")
 
 
 def _check_remaining(state: TrialState, outage: OutageReplay, remaining: int) -> None:
@@ -100,9 +100,9 @@ def _check_remaining(state: TrialState, outage: OutageReplay, remaining: int) ->
         return
     expected = outage.remaining - 1
     if remaining < expected or (remaining > expected and state.settings.remaining is settings.RemainingRule.EXACT):
-        rule = f"{expected} after the {outage.remaining} of the record before"
+        rule = f"{expected} (the previous record had {outage.remaining})"
         raise TrialApiError(
-            422, f"X-Replay-Remaining says how many are left after this one: {rule}, and not {remaining}"
+            422, f"X-Replay-Remaining counts the records after this one: expected {rule}, got {remaining}"
         )
 
 
@@ -114,13 +114,15 @@ def _resolve_reference(
         return require_record(chain, reference["id"])
     offset = int(reference["offset"])
     if offset >= len(outage.ids):
-        raise TrialApiError(422, f"record.offset {offset} names no record before this one, which is {len(outage.ids)}")
+        raise TrialApiError(
+            422, f"record.offset {offset} must refer to an earlier record; this one has offset {len(outage.ids)}"
+        )
     referenced = require_record(chain, outage.ids[offset])
     by_anchor = state.settings.replay_record is settings.ReplayRecordRule.ANCHOR
     expected = outage.anchor if by_anchor else referenced.id
     if reference["id"] != expected:
         rule = "the last record made online" if by_anchor else "the id of the replayed record"
-        raise TrialApiError(422, f"record.id beside an offset must be {rule}: {expected}")
+        raise TrialApiError(422, f"record.id with an offset must be {rule}: {expected}")
     return referenced
 
 

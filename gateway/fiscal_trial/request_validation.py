@@ -42,7 +42,7 @@ def parse_route(request: TrialRequest) -> TrialRoute:
         case ["", collection, id_] if collection in _COLLECTIONS and id_:
             route = TrialRoute(request.method, collection, id_)
         case _:
-            raise TrialApiError(404, f"there is no path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
+            raise TrialApiError(404, f"unknown path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
     allowed: tuple[str, ...]
     match route:
         case TrialRoute(_, "tokens", id_):
@@ -54,7 +54,7 @@ def parse_route(request: TrialRequest) -> TrialRoute:
         case _:
             allowed = ("GET",) if route.collection in _NOTHING_TO_PATCH else ("GET", "PATCH")
     if request.method not in allowed:
-        hint = f"it has {' and '.join(allowed)}" if allowed else "it has none"
+        hint = f"it supports {' and '.join(allowed)}" if allowed else "it supports none"
         raise TrialApiError(405, f"{request.path} has no method {request.method}: {hint}")
     return route
 
@@ -63,16 +63,16 @@ def check_headers(route: TrialRoute, headers: Mapping[str, str]) -> None:
     """Validate all headers except `Authorization`."""
     version = headers.get("x-api-version")
     if version != VERSION:
-        raise TrialApiError(400, f"X-Api-Version must be {VERSION}, and is {_describe_header(version)}")
+        raise TrialApiError(400, f"X-Api-Version must be {VERSION}, but is {_describe_header(version)}")
     if route.method != "GET" and re.fullmatch(_KEY, headers.get("x-idempotency-key", "")) is None:
         actual = _describe_header(headers.get("x-idempotency-key"))
         raise TrialApiError(
             400,
-            f"X-Idempotency-Key must be a UUID of version 3 or 4, in lower case, on POST and PATCH, and is {actual}",
+            f"X-Idempotency-Key must be a lower-case UUID of version 3 or 4 on POST and PATCH, but is {actual}",
         )
     for name, (pattern, rule) in _HEADERS.items():
         if name in headers and re.fullmatch(pattern, headers[name]) is None:
-            raise TrialApiError(400, f"{name.title()} must be {rule}, and is {_describe_header(headers[name])}")
+            raise TrialApiError(400, f"{name.title()} must be {rule}, but is {_describe_header(headers[name])}")
 
 
 def _describe_header(value: str | None) -> str:
@@ -98,7 +98,7 @@ def read_body(route: TrialRoute, request: TrialRequest) -> Mapping[str, Any]:
     if route.collection == "records":
         _check_replay_headers(body["content"], request.headers)
     if route.collection == "subjects" and "x-scope-identifier" not in request.headers:
-        raise TrialApiError(400, "X-Scope-Identifier is missing: a subject is made for the unit that this header names")
+        raise TrialApiError(400, "X-Scope-Identifier is missing: it must identify the new subject's unit")
     return dict(body)
 
 
@@ -108,7 +108,7 @@ def _check_replay_headers(content: Mapping[str, Any], headers: Mapping[str, str]
         if is_replay and name not in headers:
             raise TrialApiError(400, f"{name.title()} is missing: each replayed record needs both replay headers")
         if not is_replay and name in headers:
-            raise TrialApiError(400, f"{name.title()} belongs to replayed records only")
+            raise TrialApiError(400, f"{name.title()} is only allowed on replayed records")
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

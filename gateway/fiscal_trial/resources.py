@@ -38,9 +38,7 @@ def create(state: TrialState, collection: str, call: ValidatedCall) -> tuple[Tri
     """Create a resource. Units and subjects need the GROUP's token; everything else needs a unit's."""
     is_group = not call.account.unit
     if is_group != (collection in {"organizations", "subjects"}):
-        required_token = (
-            "a unit's token, and this is the GROUP's" if is_group else "the GROUP's token, and this is a unit's"
-        )
+        required_token = "a unit's token, not the GROUP's" if is_group else "the GROUP's token, not a unit's"
         raise TrialApiError(405, f"POST /{collection} needs {required_token}")
     id_ = new_id(state, call, collection)
     unit = id_ if collection == "organizations" else call.account.unit
@@ -74,7 +72,7 @@ def _create_subject(state: TrialState, id_: str, call: ValidatedCall) -> tuple[T
 def change_state(state: TrialState, collection: str, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
     """Commission or decommission a resource. The commissioning order is taxpayer, location, system."""
     if not call.account.unit:
-        raise TrialApiError(405, f"PATCH /{collection} needs a unit's token, and this is the GROUP's")
+        raise TrialApiError(405, f"PATCH /{collection} needs a unit's token, not the GROUP's")
     resource = _require_resource(state, collection, call.id, call.account.unit)
     new_state = call.content["state"]
     if resource.state == "DECOMMISSIONED" and new_state != resource.state:
@@ -86,7 +84,7 @@ def change_state(state: TrialState, collection: str, call: ValidatedCall) -> tup
             parents = [parent for parent in parents if parent.id == resource.fields["location"]["id"]]
         if not any(parent.state == "COMMISSIONED" for parent in parents):
             raise TrialApiError(
-                422, f"commission the one of /{prerequisite} first: the order is taxpayer, location, system"
+                422, f"commission the resource in /{prerequisite} first: the order is taxpayer, location, system"
             )
     changed = replace(resource, state=new_state)
     chains = state.chains
@@ -119,7 +117,7 @@ def commissioned_chain(state: TrialState, id_: str, account: TrialAccount) -> Re
     """Return a system's record chain. Raise 422 unless the system is commissioned."""
     system = _require_resource(state, "systems", id_, account.unit)
     if system.state != "COMMISSIONED":
-        raise TrialApiError(422, f"system {id_} is {system.state}: only a COMMISSIONED one takes records")
+        raise TrialApiError(422, f"system {id_} is {system.state}: it must be COMMISSIONED to accept records")
     return state.chains[id_]
 
 
@@ -128,7 +126,7 @@ def _require_resource(state: TrialState, collection: str, id_: str, unit: str) -
         resource.id: resource for resource in _visible(state.resources.values(), collection, unit)
     }
     if id_ not in by_id:
-        raise TrialApiError(404, f"there is no {id_} among the /{collection} that this token may see")
+        raise TrialApiError(404, f"no resource {id_} in /{collection} is visible to this token")
     return by_id[id_]
 
 

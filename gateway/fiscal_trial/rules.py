@@ -52,11 +52,9 @@ def handle_request(state: TrialState, request: TrialRequest, context: TrialConte
         if route.collection != "tokens":
             account = tokens.authenticate(state, request.headers, context.now)
         if context.is_running:
-            raise TrialApiError(409, "the first request with this idempotency key still runs: ask again in a moment")
+            raise TrialApiError(409, "a request with this idempotency key is still in progress: retry shortly")
         if cached and cached.request != fingerprint:
-            raise TrialApiError(
-                422, "this idempotency key belongs to a request with another body, sent within 24 hours"
-            )
+            raise TrialApiError(422, "this idempotency key was used with a different body within the last 24 hours")
         if cached:
             headers = {**cached.response.headers, "x-idempotency-replayed": "true"}
             return replace(cached.response, headers=headers), state
@@ -67,9 +65,7 @@ def handle_request(state: TrialState, request: TrialRequest, context: TrialConte
     except TrialApiError as rejection:
         response = error_response(rejection.status, rejection.message, rejection.retry_after_s)
     except (NotCanonical, RecursionError) as error:
-        response = error_response(
-            400, f"the record cannot be signed, because its canonical form is not certain: {error}"
-        )
+        response = error_response(400, f"cannot sign the record, because its canonical form is ambiguous: {error}")
     if cached or response.status in _UNCACHED_STATUSES:
         return response, state
     return response, replace(
@@ -96,7 +92,7 @@ def _handle_write(
             return tokens.issue(state, call)
         case TrialRoute(_, "records"):
             if not call.account.unit:
-                raise TrialApiError(405, "POST /records needs a unit's token, and this is the GROUP's")
+                raise TrialApiError(405, "POST /records needs a unit's token, not the GROUP's")
             is_replay = call.content["operation"]["type"] == "REPLAY"
             response, after = (accept_replayed if is_replay else records.accept_online)(state, call)
             return (_rejected(state, call), state) if rejects_record else (response, after)
@@ -106,7 +102,7 @@ def _handle_write(
 
 def _rejected(state: TrialState, call: ValidatedCall) -> TrialResponse:
     """Build a rejection with status 200."""
-    logs = [{"severity": "ERROR", "message": "the record was rejected, as this trial server was told to do"}]
+    logs = [{"severity": "ERROR", "message": "the record was rejected (injected fault)"}]
     content = {"id": new_id(state, call, "rejected"), "type": call.content["type"], "state": "REJECTED"}
     return TrialResponse(200, {"content": {**content, "mode": "FINISHED", "logs": logs}})
 
@@ -119,6 +115,6 @@ def _handle_get(state: TrialState, route: TrialRoute, request: TrialRequest, now
         return records.get_records(state, call)
     if route.collection == "files":
         if route.id:
-            raise TrialApiError(404, "this trial server makes no archives")
+            raise TrialApiError(404, "this trial server does not support archives")
         return TrialResponse(200, {"results": []})
     return resources.get_resources(state, route.collection, call)

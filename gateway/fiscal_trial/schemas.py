@@ -21,7 +21,7 @@ _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[+-]\d\d:\d\d", re.ASC
 
 def invalid_field(path: str, rule: str, value: Any) -> TrialApiError:
     shown = repr(value)
-    return TrialApiError(400, f"{path} must be {rule}, and is {shown[:_SHOWN_CHARS_MAX]}")
+    return TrialApiError(400, f"{path} must be {rule}, but is {shown[:_SHOWN_CHARS_MAX]}")
 
 
 def matching(pattern: str, rule: str) -> Validator:
@@ -189,7 +189,7 @@ def _check_breakdown(value: Any, path: str) -> None:
     array(_VAT, 1, 100)(value, path)
     codes = [part["code"] for part in value]
     if len(set(codes)) != len(codes):
-        raise TrialApiError(400, f"{path} must have one part for each VAT code, and has {', '.join(codes)}")
+        raise TrialApiError(400, f"{path} must have one part for each VAT code, but has {', '.join(codes)}")
 
 
 _RECEIPT: Final = fields(

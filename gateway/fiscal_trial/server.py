@@ -23,11 +23,11 @@ from mesh.web.server import serve_client
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 """About six times the size of a receipt with 1,000 lines."""
-_INJECTED: Final = "as this trial server was told to answer"
+_INJECTED: Final = "fault injected by the trial server"
 _COMMAND_HELP: Final = {
     "always TROUBLE": "injects the fault into every request, until you type well",
     "well": "stops injecting faults",
-    "clock +23h": "moves the clock; also -5m, a time with its zone, or now",
+    "clock +23h": "moves the clock; also -5m, a time with a UTC offset, or now",
     "set NAME VALUE": "overrides an undocumented behaviour, for example set replay_base64 url",
     "journal": "shows the stored records, and whether every chain is unbroken",
 }
@@ -98,7 +98,7 @@ class FiscalTrial:
                 response = error_response(503, _INJECTED, seconds)
             case ApiFault(ApiFaultKind.DROP_BEFORE):
                 connection.bytes_left = 0
-                response = error_response(503, "nothing was done, and this is never sent")
+                response = error_response(503, "request dropped; this response is never sent")
             case _:
                 response = await self._process(connection, request, fault)
         self._log_exchange(request, response, fault)

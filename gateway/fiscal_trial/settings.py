@@ -93,11 +93,11 @@ class TrialSettings:
         """Return a copy with one setting changed, or raise a `ValueError` that lists the choices."""
         current = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in current:
-            raise ValueError(f"there is no setting {name!r}: choose one of {', '.join(current)}")
+            raise ValueError(f"unknown setting {name!r}: choose one of {', '.join(current)}")
         kind = type(current[name])
         try:
             chosen = kind(value)
         except ValueError:
             choices = f"one of {', '.join(kind)}" if issubclass(kind, StrEnum) else "a whole number"
-            raise ValueError(f"{name} cannot be {value!r}: it is {choices}") from None
+            raise ValueError(f"{name} cannot be {value!r}: it must be {choices}") from None
         return replace(self, **{name: chosen})

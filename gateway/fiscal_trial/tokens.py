@@ -31,7 +31,7 @@ def authenticate(state: TrialState, headers: Mapping[str, str], now: datetime) -
     """Return the bearer token's account. Raise 401 if the token is missing, unknown or expired."""
     scheme, _, bearer = headers.get("authorization", "").partition(" ")
     if scheme != "Bearer" or not bearer:
-        raise TrialApiError(401, "Authorization must be Bearer and a token from POST /tokens")
+        raise TrialApiError(401, "Authorization must be a Bearer token from POST /tokens")
     token = state.tokens.get(bearer)
     if token is None:
         raise TrialApiError(401, "this token was not issued here")
@@ -47,10 +47,12 @@ def issue(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialS
     recent = tuple(issued_at for issued_at in state.tokens_issued if call.now - issued_at < _MINUTE)
     if len(recent) >= state.settings.tokens_per_minute:
         wait_s = math.ceil((recent[0] + _MINUTE - call.now).total_seconds()) if recent else 60
-        raise TrialApiError(429, f"more than {len(recent)} tokens in a minute: keep the one you have", max(wait_s, 1))
+        raise TrialApiError(
+            429, f"more than {len(recent)} tokens requested in a minute: reuse the current token", max(wait_s, 1)
+        )
     account = state.accounts.get(call.content["key"])
     if account is None or account.secret != call.content["secret"]:
-        raise TrialApiError(401, "there is no such API key with this secret")
+        raise TrialApiError(401, "invalid API key or secret")
     bearer = urlsafe_b64encode(secret_bytes(state, call, "bearer", _BEARER_BYTES)).decode("ascii")
     token = TrialToken(account, call.now + DAY)
     content = {

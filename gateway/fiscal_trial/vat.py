@@ -39,7 +39,9 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
     with_rate = [vat for vat in [total, *breakdown, *(item["vat"] for item in items)] if "amount" in vat]
     for vat in with_rate:
         if Decimal(vat["exclusive"]) + Decimal(vat["amount"]) != Decimal(vat["inclusive"]):
-            raise TrialApiError(422, f"{vat['exclusive']} and VAT of {vat['amount']} do not make {vat['inclusive']}")
+            raise TrialApiError(
+                422, f"{vat['exclusive']} and VAT of {vat['amount']} do not add up to {vat['inclusive']}"
+            )
     _compare("payments", _sum(payment["details"]["amount"] for payment in receipt["payments"]), total["inclusive"])
     if any(vat["type"] == "VAT_EXEMPTION" for vat in breakdown):
         return  # An exempt part states no amount, so the others are less than the total.
@@ -53,7 +55,7 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
 
 def _compare(label: str, added: Decimal, stated: str) -> None:
     if added != Decimal(stated):
-        raise TrialApiError(422, f"{label}: the parts make {added}, and {stated} is stated")
+        raise TrialApiError(422, f"{label}: the parts add up to {added}, but {stated} is stated")
 
 
 def _sum(amounts: Iterable[str]) -> Decimal:

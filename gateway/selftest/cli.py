@@ -31,7 +31,7 @@ _VERDICT_LABELS: Final = {
 
 @click.command()
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The settlement service's directory.")
-@click.option("--register", "name", help="The register that is tested [default: the first one that has a stock].")
+@click.option("--register", "name", help="The register to test [default: the first one with stock].")
 @click.option("--from", "first", type=click.IntRange(1, len(TESTS)), default=1, help="Begin with this test.")
 @click.option(
     "--pay",
@@ -120,7 +120,7 @@ def _cancel_leftover_orders(ledger: SelftestLedger, shop: ShopClient) -> None:
 
 def _run_tests(runner: SelftestRunner, first: int, results: dict[int, SelftestResult], output: Output) -> None:
     """Run the tests from number `first` onwards, filling in `results`, and print a summary."""
-    output.emit("begin", f"First one sale with the cable in, to see that it arrives.\n{_SIGN_IN_HINT}")
+    output.emit("begin", f"First make one sale while connected, to check that it arrives.\n{_SIGN_IN_HINT}")
     runner.check_connection()
     for number in range(first, len(TESTS) + 1):
         title, _ = TESTS[number]

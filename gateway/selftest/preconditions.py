@@ -41,7 +41,7 @@ class NotPrepared(LocalError):
     """Prices or stock are missing. Running `commands` in order on the administration host adds them."""
 
     def __init__(self, text: str, *commands: str) -> None:
-        todo = "Type the commands above on the office's machine, then begin again"
+        todo = "Run the commands above on the office machine, then start again"
         super().__init__(f"{text}: no test was started. {todo}")
         self.commands = commands
 
@@ -80,8 +80,8 @@ class RegisterUnderTest:
 def find_ledger(directory: Path) -> SelftestLedger:
     """Locate the ledger in `directory`, or raise :class:`RealEvent` or :class:`LedgerNotFound`."""
     no_ledger = (
-        f"there is no ledger in {directory}: no test was started. Give the directory of the settlement service, on the "
-        f"machine where that runs"
+        f"there is no ledger in {directory}: no test was started. Run this on the settlement service's machine, with "
+        "its directory"
     )
     if not (directory / ROOT_FILE).exists():
         raise LedgerNotFound(no_ledger)

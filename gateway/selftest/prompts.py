@@ -60,9 +60,9 @@ class OperatorAction:
                 return f"Sell 1 {self.product}, paid {METHOD_PHRASES[self.method]}."
             case OperatorActionKind.TOP_UP:
                 # A real event declines wristbands that were used at another one.
-                return "Put 20 on a wristband that no guest will get, at a till: type 'topup 20' and hold it there."
+                return "At a till, top up a test wristband that no guest will get: type 'topup 20' and present it."
             case OperatorActionKind.SHOW_RECEIPT:
-                return "Let the register show the receipt: type 'receipt'."
+                return "Show the receipt on the register: type 'receipt'."
             case OperatorActionKind.CABLE_OUT:
                 return "Pull the register's network cable. If it has Wi-Fi, switch that off."
             case OperatorActionKind.CABLE_IN:
@@ -115,7 +115,7 @@ class OperatorPrompts:
 
     def confirm(self, actions: Sequence[OperatorAction]) -> bool:
         """Show `actions` and wait for confirmation. Return False if the operator skips them."""
-        self._prompt("step", actions, f"Press Enter here when all of it is done, or type {SKIP} if it cannot be done.")
+        self._prompt("step", actions, f"Press Enter when all steps are done, or type {SKIP} to skip this test.")
         return self._keyboard.read_line() != SKIP
 
     def inform(self, event: str, text: str) -> None:

@@ -119,7 +119,7 @@ class SelftestRunner:
         before = self.snapshot()
         shelf = best_stocked(before)
         if shelf is None:
-            raise _TestNotDone(f"nothing is left at {self.register} that could be sold twice: deliver something")
+            raise _TestNotDone(f"{self.register} has no stock left that could be sold twice: record a delivery")
         self._perform_offline([_OUT, OperatorAction(OperatorActionKind.SELL, shelf.product)])
         with self._order(shelf) as order:
             self._await_sales(before, [PaymentMethod.CASH])
@@ -129,9 +129,9 @@ class SelftestRunner:
                 raise _TestNotDone(f"the register sold something other than {shelf.product}")
             if after.left or sum(after.lacked) != sold or order not in dict(after.oversold):
                 raise _TestFailed(
-                    f"{shelf.left} {shelf.product} were there, the shop took {shelf.left} and the bar {sold}; but the "
-                    f"stock says that {after.left} are left and {sum(after.lacked)} too many were sold: online "
-                    f"customers would pay for missing stock without being notified"
+                    f"{shelf.left} {shelf.product} were in stock, the shop sold {shelf.left} and the bar {sold}, but "
+                    f"the ledger shows {after.left} left and {sum(after.lacked)} oversold: online customers would pay "
+                    "for missing stock without being notified"
                 )
         return (
             f"the last {shelf.product} was sold at the bar and online. The stock is zero, not negative, and order "
@@ -150,7 +150,8 @@ class SelftestRunner:
             raise _TestNotDone(f"{self.register} was shut down cleanly, which does not test a power cut")
         queued = [sale for sale in sold if sale.log_id == first]
         return (
-            f"{self._format_total(queued)} was on {self.register} alone when its power went, and is in the ledger once"
+            f"{self._format_total(queued)} was stored only on {self.register} when its power failed, and is in the "
+            "ledger once"
         )
 
     def _sell(self, method: PaymentMethod = PaymentMethod.CASH) -> OperatorAction:
@@ -202,7 +203,7 @@ class SelftestRunner:
         order, is_reserved = self.shop.place_order(shelf.bar, shelf.product, shelf.left)
         try:
             if not is_reserved:
-                raise _TestNotDone(f"the online shop did not get the last {shelf.product}: somebody else was quicker")
+                raise _TestNotDone(f"the online shop did not get the last {shelf.product}: it was already sold")
             yield order
         finally:
             self.shop.cancel_order(order)

@@ -70,10 +70,10 @@ class RegisterSnapshot:
                 yield f"receipt {number} has not arrived: the sale is not in the ledger, so the bar is not paid for it"
             elif len(sales) > 1:
                 excess = format_money(sum(received.total_minor for received in sales[1:]))
-                yield f"receipt {number} is there {len(sales)} times: {excess} more than was sold"
+                yield f"receipt {number} is recorded {len(sales)} times: {excess} more than was sold"
             elif sales[0].discrepancy_minor:
                 discrepancy = format_money(abs(sales[0].discrepancy_minor))
-                yield f"receipt {number}: the ledger is {discrepancy} away from what the wristband paid"
+                yield f"receipt {number}: the ledger differs by {discrepancy} from the amount that the wristband paid"
 
 
 def take_snapshot(ledger: VenueLedger, register: DeviceCertificate) -> RegisterSnapshot:

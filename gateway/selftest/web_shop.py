@@ -29,9 +29,9 @@ class ShopClient:
         """Check the connection without side effects, or raise :class:`ShopUnavailable`."""
         self._port, self._secret = port, ""
         self._unavailable_message = (
-            f"the settlement service does not answer an online shop on port {port}, so the last unit cannot be sold "
-            f"there. Nothing was changed. Run it with 'tapmesh settlement run --dir {directory} --shop', and leave it "
-            f"running. If it answers on another port, pass --shop PORT"
+            f"cannot reach the settlement service's shop API on port {port}, so the last unit cannot be sold online. "
+            f"Nothing was changed. Start it with 'tapmesh settlement run --dir {directory} --shop', and leave it "
+            "running. If it uses another port, pass --shop PORT"
         )
         if not (directory / SECRET_FILE).exists():
             raise ShopUnavailable(self._unavailable_message)
@@ -46,9 +46,7 @@ class ShopClient:
         order = f"{ORDER_PREFIX}{secrets.token_hex(4)}"
         status, reply = self._request("PUT", order, {"bar": bar, "product": product, "number": number})
         if status not in {HTTPStatus.OK, HTTPStatus.CONFLICT}:
-            raise ShopUnavailable(
-                f"the online shop's order was not understood: {reply.get('error')}. Nothing was taken"
-            )
+            raise ShopUnavailable(f"the online shop's order was rejected: {reply.get('error')}. The stock is unchanged")
         return order, status == HTTPStatus.OK
 
     def cancel_order(self, order: str) -> None:

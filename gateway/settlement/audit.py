@@ -57,9 +57,9 @@ def audit(directory: Path, root: VenueRoot) -> AuditResult:
                 if name not in {"epoch", "verified"} and before[name] != after[name]
             ]
             if _stock_from_entries(original) != _stock_from_entries(rebuilt):
-                differences.append("stock: what the bars sold is not what their entries say")
+                differences.append("stock: the recorded sales do not match the entries")
             if original.heads() != rebuilt.heads():
-                differences.append("heads: the ledger's heads are not those of its entries")
+                differences.append("heads: the stored heads do not match the entries")
             return AuditResult(rebuilt.totals().entries, tuple(differences))
         finally:
             original.close()

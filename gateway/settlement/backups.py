@@ -58,7 +58,7 @@ def inspect_ledger_file(path: Path) -> LedgerFileState:
         )
     if has_wal and wal.stat().st_size and header[_READ_VERSION] == 1:
         raise LedgerDamaged(
-            f"{wal} belongs to another ledger than {path.name}, and would corrupt it. This happens when a backup is "
+            f"{wal} does not belong to the ledger {path.name}, and would corrupt it. This happens when a backup is "
             f"restored over a ledger. Nothing was changed. Move {wal.name} away, and start again"
         )
     return LedgerFileState.COMPLETE if has_wal or header[_READ_VERSION] == 1 else LedgerFileState.WAL_MISSING

@@ -147,9 +147,9 @@ def transaction(db: apsw.Connection) -> Iterator[None]:
         if isinstance(error, StorageError):
             raise
         if isinstance(error, apsw.Error):
-            cause, remedy = str(error), "check disk and space, then start the service again"
+            cause, remedy = str(error), "check the disk and its free space, then start the service again"
         else:
-            cause, remedy = repr(error), "start the service again, and report this line"
+            cause, remedy = repr(error), "start the service again, and report this error"
         raise StorageError(
             f"the ledger could not be written ({cause}). Nothing was acknowledged, and the gateways still hold every "
             f"sale: {remedy}"
@@ -165,8 +165,8 @@ def close(db: apsw.Connection) -> None:
             db.close()
     except apsw.Error as error:
         raise StorageError(
-            f"the ledger could not be closed ({error}). What was acknowledged is on the disk, and is checked when the "
-            f"service starts again"
+            f"the ledger could not be closed ({error}). All acknowledged entries are on disk, and are checked at the "
+            "next start"
         ) from error
 
 
@@ -226,7 +226,7 @@ def _prepare(db: apsw.Connection, path: Path, venue_id: bytes, epoch: bytes) -> 
     is_new = _is_empty(db)
     mode = db.execute("PRAGMA journal_mode=wal").fetchall()
     if mode != [("wal",)]:
-        raise StorageError(f"{path}: this file system does not allow a write-ahead log ({mode[0][0]})")
+        raise StorageError(f"{path}: this file system does not support a write-ahead log ({mode[0][0]})")
     db.execute("PRAGMA synchronous=FULL")
     db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
     checkpoint_wal(db, path)
@@ -259,4 +259,4 @@ def _check_identity(db: apsw.Connection, path: Path, venue_id: bytes) -> None:
     if version not in READ_VERSIONS:
         raise LedgerDamaged(f"{path} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
     if db.execute("SELECT venue_id FROM store").fetchall() != [(venue_id,)]:
-        raise WrongVenue(f"{path} is the ledger of another venue; nothing was changed. Give another directory")
+        raise WrongVenue(f"{path} is the ledger of another venue; nothing was changed. Use another directory")

@@ -89,9 +89,7 @@ class LedgerIngest:
                 ids, entries = zip(*chain[first:end], strict=True)
                 batch = validate_batch(log.log_id, entries)
                 if (batch.first_seq, batch.prev, tuple(batch.ids)) != (first, tip, ids):
-                    raise BrokenLink(
-                        f"between seq {first} and {end - 1} an entry does not have the id that it is stored under"
-                    )
+                    raise BrokenLink(f"an entry between seq {first} and {end - 1} does not match its stored id")
                 contents = classify_batch(log, batch, self._root)
                 head.sum_minor += signed_sales_minor(tx for _, tx in contents.transactions)
                 if first >= known:

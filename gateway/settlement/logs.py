@@ -247,7 +247,9 @@ class LedgerLogs:
 
 
 def _missing_entry_error(entry_id: bytes) -> LedgerDamaged:
-    return LedgerDamaged(f"the ledger lacks entry {entry_id.hex()}, which a later one follows: restore a backup")
+    return LedgerDamaged(
+        f"the ledger lacks entry {entry_id.hex()}, the predecessor of a stored entry: restore a backup"
+    )
 
 
 def _ancestors(by_id: dict[bytes, bytes], tip_id: bytes, count: int) -> Iterator[tuple[bytes, bytes]]:

@@ -70,7 +70,7 @@ def replay_entries(
         done += log.entries
         if done - reported >= PROGRESS_INTERVAL_ENTRIES:
             reported = done
-            progress(f"{done:,} of {entries:,} entries are read")
+            progress(f"{done:,} of {entries:,} entries read")
 
 
 def _quarantined_entries(rows: LedgerRows, log: LedgerLog) -> set[tuple[int, bytes]]:

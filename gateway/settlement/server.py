@@ -57,7 +57,7 @@ async def listen(host: str, port: int) -> list[trio.SocketListener]:
     except OSError as error:
         raise AddressTaken(
             f"cannot listen on {host}:{port} ({error.strerror or error}). Nothing was started; every sale stays on the "
-            f"devices until a service runs. Stop what uses the port, or choose another with --listen (or --shop)"
+            "devices until a service runs. Free the port, or choose another with --listen (or --shop)"
         ) from error
 
 
@@ -85,7 +85,7 @@ async def serve(
             with handshakes.slot(HANDSHAKE_S_MAX):
                 return await handshake(stream, identity.root)
         except trio.TooSlowError:
-            raise HandshakeRefused("no TLS handshake in time") from None
+            raise HandshakeRefused("TLS handshake timed out") from None
 
     async def serve_peer(stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate) -> None:
         with trio.CancelScope() as scope:

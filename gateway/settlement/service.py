@@ -116,7 +116,7 @@ class SettlementService:
             case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
                 return method_not_allowed(request, "GET, HEAD")
             case _:
-                return error_response(HTTPStatus.NOT_FOUND, f"there is nothing at {request.path}")
+                return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
 
     async def verify_signatures(self) -> None:
         """Verify the signatures of stored entries until cancelled."""

@@ -56,8 +56,8 @@ def read_shop_secrets(directory: Path) -> list[bytes]:
     lines = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the online shop's secret").split()
     if not lines or min(map(len, lines)) < _SECRET_CHARS_MIN:
         raise BadShopSecret(
-            f"{path} has no secret, or one with less than {_SECRET_CHARS_MIN} characters: nothing was started. Delete "
-            f"the file to generate a new one"
+            f"{path} must contain a secret of at least {_SECRET_CHARS_MIN} characters: nothing was started. Delete the "
+            "file to generate a new one"
         )
     return lines
 
@@ -92,7 +92,7 @@ class ShopApi:
 
     async def handle(self, request: Request) -> Response:
         if not self._is_authorised(request.headers.get("authorization", "")):
-            text = f"this needs the header 'Authorization: Bearer SECRET', with the secret in the file {SECRET_FILE}"
+            text = f"the header 'Authorization: Bearer SECRET' is required, with the secret from the file {SECRET_FILE}"
             return error_response(HTTPStatus.UNAUTHORIZED, text, {"www-authenticate": "Bearer"})
         match = _ORDER.fullmatch(request.path)
         if match is None:
@@ -114,7 +114,7 @@ class ShopApi:
                 HTTPStatus.UNPROCESSABLE_ENTITY, f"{error}. Nothing changed: a new order needs a new id"
             )
         except InvalidShopOrder as error:
-            return error_response(HTTPStatus.BAD_REQUEST, f"{error}. Nothing was taken")
+            return error_response(HTTPStatus.BAD_REQUEST, f"{error}. The stock is unchanged")
 
     def _is_authorised(self, authorization: str) -> bool:
         scheme, _, secret = authorization.partition(" ")
@@ -134,14 +134,14 @@ def _parse_order(order: str, body: bytes) -> ShopOrderRequest:
         ):
             return ShopOrderRequest(order, bar, product, number)
         case _:
-            raise InvalidShopOrder('the body is JSON like {"bar": "Bar A", "product": "Beer", "number": 2}')
+            raise InvalidShopOrder('the body must be JSON like {"bar": "Bar A", "product": "Beer", "number": 2}')
 
 
 def _order_response(order: OrderRow) -> Response:
     """Build the response from the stored row alone, so that a retry gets the same response."""
     payload = {"order": order.id, "taken": order.state == ShopOrderState.TAKEN}
     if order.state == ShopOrderState.GIVEN_BACK:
-        error = "this order was given back: a new one needs a new id"
+        error = "this order was cancelled: a new one needs a new id"
         return _json_response(HTTPStatus.GONE, {**payload, "error": error})
     payload |= {"bar": order.bar, "product": order.name, "number": order.quantity, "left": order.still}
     if order.state == ShopOrderState.TAKEN:

@@ -86,7 +86,12 @@ SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AN
 
 
 class SqliteRows:
-    """Implements :class:`gateway.settlement.rows.LedgerRows`, which documents the methods."""
+    """Implements :class:`gateway.settlement.rows.LedgerRows`, which documents the methods.
+
+    Some names are kept for API compatibility: `held` selects all rows of a type, `keep` upserts a row, `set_aside`
+    lists quarantined entries, and `taken` lists stock movements. "Books" are the postings derived from entries, which
+    `forget_books` deletes before a rebuild. A "card" is a wristband.
+    """
 
     def __init__(self, db: apsw.Connection, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._random_bytes = random_bytes

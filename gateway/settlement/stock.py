@@ -140,7 +140,7 @@ class LedgerStock:
         self, order: str, state: ShopOrderState, bar: str, product: int, name: str, quantity: int, remaining: int
     ) -> OrderRow:
         if len(self._orders) >= SHOP_ORDERS_MAX:
-            raise InvalidShopOrder(f"this service remembers {SHOP_ORDERS_MAX} orders, and takes no more")
+            raise InvalidShopOrder(f"this service has reached its limit of {SHOP_ORDERS_MAX} orders")
         return OrderRow(len(self._orders), order, state, bar, product, name, quantity, remaining)
 
     def _cache(self, order: OrderRow) -> None:

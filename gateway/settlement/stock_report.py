@@ -16,13 +16,13 @@ _OVERSOLD_LISTED_MAX: Final = 5
 def stock_lines(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> Iterator[str]:
     """Yield warnings, then a table with a line per bar and product."""
     if not stocks:
-        yield "nothing was delivered yet: 'tapmesh stock deliver' says what is where"
+        yield "nothing was delivered yet: record deliveries with 'tapmesh stock deliver'"
         return
     for stock in stocks:
         if stock.oversold:
             yield f"oversold at {stock.bar}: {sum(stock.lacked)} {stock.product}, {_format_oversold(stock)}"
     for bar in incomplete_bars:
-        yield f"something that {bar} wrote before its last start has not come here yet: it may have sold more"
+        yield f"entries that {bar} wrote before its last start have not arrived yet: it may have sold more"
     headings = "".join(f"{heading:>10}" for heading in ("delivered", "sold", "shop", "left", "oversold"))
     yield f"{'bar':<{_NAME_CHARS}}{'product':<{_NAME_CHARS}}{headings}"
     for stock in stocks:

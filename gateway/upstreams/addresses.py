@@ -145,11 +145,13 @@ def _parse(text: str) -> AnyAddress:
             )
         return PostgresAddress(text)
     if parts.scheme == "https" and parts.path not in {"", "/"}:
-        raise BadUpstream(f"{safe!r} has a path, and a settlement service has none. For a backend write json+{safe}")
+        raise BadUpstream(
+            f"{safe!r} has a path, which a settlement service address must not have. For a backend write json+{safe}"
+        )
     if parts.scheme != "https":
         raise BadUpstream(f"{safe!r} is not a supported upstream: {ADDRESS_FORMS}")
     if not parts.hostname or port is None:
-        raise BadUpstream(f"{safe!r} is not the address of a settlement service. Give it like https://127.0.0.1:7443")
+        raise BadUpstream(f"{safe!r} is not the address of a settlement service. Example: https://127.0.0.1:7443")
     return parse_upstream(text)
 
 

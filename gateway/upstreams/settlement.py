@@ -62,9 +62,9 @@ def parse_upstream(url: str) -> SettlementAddress:
         parts = urlsplit(url)
         port = parts.port
     except ValueError as error:
-        raise BadUpstream(f"{url!r} is not an address: {error}. Give it like https://127.0.0.1:7443") from error
+        raise BadUpstream(f"{url!r} is not an address: {error}. Example: https://127.0.0.1:7443") from error
     if parts.scheme != "https" or not parts.hostname or port is None or parts.path not in {"", "/"}:
-        raise BadUpstream(f"{url!r} is not the address of a settlement service. Give it like https://127.0.0.1:7443")
+        raise BadUpstream(f"{url!r} is not the address of a settlement service. Example: https://127.0.0.1:7443")
     return SettlementAddress(parts.hostname, port)
 
 
@@ -199,7 +199,7 @@ class SettlementClient:
         if self.peer is not None and self._is_revoked(self.peer.serial):
             raise NotSettlementService(
                 f"the settlement service at {self.address}, {self.peer.name!r}, was revoked by the venue's authority: "
-                f"it is sent nothing more. Every sale stays here; give another one with --upstream"
+                "forwarding to it has stopped. Every sale stays here; choose another service with --upstream"
             )
         return self._stream, self._connection
 
@@ -207,7 +207,7 @@ class SettlementClient:
 def _describe_error(error: BaseException) -> str:
     match error:
         case trio.TooSlowError():
-            return "no answer in time"
+            return "timed out"
         case OSError(strerror=str(text)):
             return text
         case BadHttp() | OSError():

@@ -69,9 +69,9 @@ class PaymentRequest:
     def fields(self) -> dict[str, str]:
         """Return the fields by tag, in wire order. Raises `LocalError` if a value is out of range."""
         if not 0 < self.amount_minor <= AMOUNT_MINOR_MAX:
-            raise LocalError(f"a card terminal takes amounts from 0.01 to {AMOUNT_MINOR_MAX / 100:.2f}")
+            raise LocalError(f"a card terminal accepts amounts from 0.01 to {AMOUNT_MINOR_MAX / 100:.2f}")
         if not 0 < self.till <= CARD_TERMINAL_TILLS_MAX:
-            raise LocalError(f"the number of this till is {self.till}: set one from 1 to {CARD_TERMINAL_TILLS_MAX}")
+            raise LocalError(f"invalid till number {self.till}: it must be from 1 to {CARD_TERMINAL_TILLS_MAX}")
         return {
             Tag.VERSION: "0300",
             Tag.PROTOCOL: "012345678901",  # Mandatory, but meaningless over IP.
@@ -119,9 +119,9 @@ class MessageReader:
         tag = _decode_ascii(self._buffer[:_TAG_BYTES], "a tag")
         length = self._buffer[_TAG_BYTES:_HEADER_BYTES]
         if not self.fields and tag != Tag.VERSION:
-            raise BadCaisseMessage(f"it begins with {tag!r} and not with {Tag.VERSION}, so it is not Caisse-AP")
+            raise BadCaisseMessage(f"it begins with {tag!r} instead of {Tag.VERSION}, so it is not Caisse-AP")
         if tag in self.fields:
-            raise BadCaisseMessage(f"{tag} is there twice")
+            raise BadCaisseMessage(f"{tag} occurs twice")
         if not length.isdigit():
             raise BadCaisseMessage(f"the length of {tag} is not a number")
         return tag, int(length)

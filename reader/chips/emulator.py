@@ -187,7 +187,7 @@ class Emulator:
         try:
             self._frontend.device = LoopbackWristband(self.port)
         except OSError as error:
-            raise PortTaken(f"port {self.port} of this machine is taken: stop the wristband that is there") from error
+            raise PortTaken(f"port {self.port} is in use: stop the emulated wristband that listens on it") from error
 
     def run(self) -> None:
         """Answer readers until :meth:`stop`, or raise :class:`PulledAway`."""

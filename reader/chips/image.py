@@ -81,7 +81,7 @@ class CardImage:
             if newest_seq(memory) == seq:
                 return replace(self, memory=memory).remembering(self.memory)
         known = sorted({newest_seq(memory) for memory in (*self.history, self.memory)})
-        raise BadImage(f"this wristband never showed seq {seq}; it can go back to {', '.join(map(str, known))}")
+        raise BadImage(f"this wristband never had seq {seq}; it can be rolled back to {', '.join(map(str, known))}")
 
 
 def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) -> tuple[bytes, ...]:
@@ -113,7 +113,7 @@ def blank_image(serial: bytes | None = None, chip: Chip = Chip.ISO_DEP) -> CardI
     """Create a factory-fresh image. The uid is derived from `serial`, which is random by default."""
     serial = secrets.token_bytes(SERIAL_BYTES) if serial is None else serial
     if len(serial) != SERIAL_BYTES:
-        raise BadImage(f"a serial has {SERIAL_BYTES} bytes ({2 * SERIAL_BYTES} hexadecimal digits)")
+        raise BadImage(f"a serial must have {SERIAL_BYTES} bytes ({2 * SERIAL_BYTES} hexadecimal digits)")
     uid = bytes([UID_MANUFACTURER]) + serial[: UID_BYTES - 1]
     layout = LAYOUTS.get(chip)
     if chip is Chip.ISO_DEP:
@@ -137,11 +137,11 @@ def load_image(path: Path) -> CardImage:
         case [version, bytes(uid), bytes(serial), bytes(memory), list(history)] if version == IMAGE_VERSION:
             earlier = [snapshot for snapshot in history if isinstance(snapshot, bytes) and len(snapshot) == len(memory)]
         case _:
-            raise BadImage(f"{path} is not a wristband's image of this version")
+            raise BadImage(f"{path} is not a wristband image in a supported format")
     chip = _CHIP_BY_MEMORY_SIZE.get(len(memory))
     serial_bytes = SERIAL_BYTES if chip is Chip.ISO_DEP else 0
     if chip is None or (len(uid), len(serial), len(earlier)) != (UID_BYTES, serial_bytes, len(history)):
-        raise BadImage(f"{path} is not a wristband's image: a field has the wrong size")
+        raise BadImage(f"{path} is not a wristband image: a field has the wrong size")
     return CardImage(uid, serial, memory, tuple(earlier))
 
 
@@ -153,4 +153,4 @@ def save_image(path: Path, image: CardImage) -> None:
         temporary.write_bytes(data)
         temporary.replace(path)
     except OSError as error:
-        raise BadImage(f"cannot write the wristband's image {path}: {error.strerror}") from error
+        raise BadImage(f"cannot write the wristband image {path}: {error.strerror}") from error

@@ -87,7 +87,7 @@ class IsoDepChip:
         address = (self._slots_offset + offset).to_bytes(2, "big")
         data = self._command(bytes([0x00, INS_READ_BINARY]) + address + bytes([length]))
         if len(data) != length:
-            raise ChipRefused(f"the wristband answered {len(data)} bytes where {length} were asked for")
+            raise ChipRefused(f"the wristband returned {len(data)} bytes instead of {length}")
         return data
 
     def _command(self, command: bytes) -> bytes:

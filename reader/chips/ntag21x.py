@@ -191,7 +191,7 @@ class Ntag21xChip:
     def _read(self, first: int, last: int) -> bytes:
         data = self._transceive(bytes([FAST_READ, first, last]))
         if len(data) != PAGE_BYTES * (last - first + 1):
-            raise ChipRefused(f"the wristband answered {len(data)} bytes where {last - first + 1} pages were asked for")
+            raise ChipRefused(f"the wristband returned {len(data)} bytes instead of {last - first + 1} pages")
         return data
 
     def _write(self, page: int, data: bytes) -> None:

@@ -28,7 +28,7 @@ import usb1
 from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
-LEFT_AT_BAUD: Final = (921_600, 460_800, 230_400)
+FAST_BAUD_RATES: Final = (921_600, 460_800, 230_400)
 """Baud rates at which nfcpy may have left a PN532, most likely first."""
 ABORT_WAIT_S: Final = 0.01
 """Time for the board to abort a command left over from a killed process."""
@@ -60,8 +60,8 @@ def open_frontend(path: str) -> Any:
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
         raise NoReaderDevice(
-            f"'{path}' names no NFC reader: use 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing "
-            "was charged"
+            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader. Nothing was "
+            "charged"
         )
     try:
         return _open_usb(path) if kind == "usb" else _open_serial(path)
@@ -85,7 +85,7 @@ def _open_usb(path: str) -> Any:
 def _open_serial(path: str) -> Any:
     found = nfc.clf.transport.TTY.find(path)
     if not found or not found[0]:
-        raise OSError(errno.ENOENT, "no such line")
+        raise OSError(errno.ENOENT, "no such serial port")
     ports, driver, _ = found
     if driver and driver not in nfc.clf.device.tty_driver_list:
         raise OSError(errno.EINVAL, "no such driver")
@@ -103,38 +103,38 @@ def _open_serial(path: str) -> Any:
 
 
 def _init_driver(name: str, port: str) -> Any:
-    line = open_exclusive_tty(port)
+    transport = open_exclusive_tty(port)
     init = importlib.import_module(f"nfc.clf.{name}").init
     try:
         try:
-            return init(line)
+            return init(transport)
         except DRIVER_ERRORS:
-            if name != "pn532" or not _reset_baud_rate(line):
+            if name != "pn532" or not _reset_baud_rate(transport):
                 raise
-            return init(line)
+            return init(transport)
     except BaseException:
-        line.close()
+        transport.close()
         raise
 
 
 def open_exclusive_tty(port: str) -> Any:
     """Return an nfcpy serial transport that keeps an exclusive lock on `port`, even across baud rate changes."""
-    line = nfc.clf.transport.TTY()
-    line.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
+    transport = nfc.clf.transport.TTY()
+    transport.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
 
     def change_speed(port: str, baudrate: int) -> None:
-        line.tty.flush()  # The board switches only after it has received the last byte at the old rate.
-        line.tty.baudrate = baudrate
+        transport.tty.flush()  # The board switches only after it has received the last byte at the old rate.
+        transport.tty.baudrate = baudrate
 
-    line.open = change_speed
-    return line
+    transport.open = change_speed
+    return transport
 
 
-def _reset_baud_rate(line: Any) -> bool:
+def _reset_baud_rate(transport: Any) -> bool:
     """Reset a PN532 to :data:`FIRST_BAUD`. Return True if it responded at one of the other rates."""
-    board = nfc.clf.pn532.Chipset(line, logging.getLogger("nfc.clf.pn532"))
-    for baudrate in LEFT_AT_BAUD:
-        line.baudrate = baudrate
+    board = nfc.clf.pn532.Chipset(transport, logging.getLogger("nfc.clf.pn532"))
+    for baudrate in FAST_BAUD_RATES:
+        transport.baudrate = baudrate
         with suppress(*DRIVER_ERRORS):
             board.send_ack()
             time.sleep(ABORT_WAIT_S)
@@ -146,51 +146,48 @@ def _reset_baud_rate(line: Any) -> bool:
 def _explain_usb_error(code: int | None, error: Exception) -> str:
     match code:
         case errno.ENOENT:
-            return "no NFC reader on USB can be used, because libusb is missing: 'apt-get install libusb-1.0-0'"
+            return "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'"
         case _ if code in _BUSY:
             return (
-                "the NFC reader is there, but a driver of the kernel or another program has it: "
-                f"'{_setup_command()}' takes it from the kernel, 'systemctl stop pcscd.socket pcscd' from pcscd"
+                f"the NFC reader is in use by a kernel driver or another program: run '{_setup_command()}' to disable "
+                "the driver, or 'systemctl stop pcscd.socket pcscd' to stop pcscd"
             )
         case _ if code in _FORBIDDEN:
             return (
-                "the NFC reader is there, but this user may not open it: "
-                f"'{_setup_command()}' makes a udev rule and puts the user into its group; then log in again"
+                f"permission denied for the NFC reader: run '{_setup_command()}' to install a udev rule and add this "
+                "user to the device's group, then log in again"
             )
         case _:
             detail = "" if code == errno.ENODEV else f" ({error})"
             return (
-                f"no NFC reader answers on USB{detail}: plug it in. One on a serial line is not detected "
-                f"automatically: '--device {EXAMPLE_SERIAL_PATH}'"
+                f"no NFC reader found on USB{detail}: plug it in. Serial readers are not detected automatically: use "
+                f"'--device {EXAMPLE_SERIAL_PATH}'"
             )
 
 
 def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
-    line = f"/dev/tty{path.removeprefix('tty').removeprefix(':').split(':', maxsplit=1)[0]}"
+    port = f"/dev/tty{path.removeprefix('tty').removeprefix(':').split(':', maxsplit=1)[0]}"
     match code:
         case errno.ENOENT:
-            return f"no NFC reader: there is no {line}. Plug it in; 'ls /dev/tty[AU]*' lists the serial ports"
+            return f"no NFC reader: {port} does not exist. Plug it in; 'ls /dev/tty[AU]*' lists the serial ports"
         case errno.EINVAL:
-            return (
-                f"'{path}' names no kind of NFC reader that is known on serial lines: use a path like "
-                f"'{EXAMPLE_SERIAL_PATH}'"
-            )
+            return f"unknown serial NFC driver in '{path}': use a path like '{EXAMPLE_SERIAL_PATH}'"
         case _ if code in _BUSY:
-            return f"another program uses the NFC reader at {line}: 'fuser -v {line}' names it; stop that one first"
+            return f"another program is using the NFC reader at {port}: find it with 'fuser -v {port}' and stop it"
         case _ if code in _FORBIDDEN:
             return (
-                f"this user may not open {line}, where the NFC reader is: "
-                f"'{_setup_command()}' puts the user into its group; then log in again"
+                f"permission denied for the NFC reader at {port}: run '{_setup_command()}' to add this user to the "
+                "device's group, then log in again"
             )
         case _:
             return (
-                f"nothing at {line} answers as an NFC reader does ({error}): plug it in again, and check that its "
-                "switches say UART (HSU)"
+                f"no NFC reader responds at {port} ({error}): reconnect it, and check that its switches are set to "
+                "UART (HSU)"
             )
 
 
 def _setup_command() -> str:
-    """The command that prepares a machine for NFC readers: from the installed package, or from its source tree."""
+    """Return the command that sets up NFC access, using the installed script or the one in the source tree."""
     installed = Path(sysconfig.get_path("data"), "share", "tapmesh")
     folder = installed if installed.is_dir() else Path(__file__).parents[2] / "packaging"
     return f"sudo sh {folder / 'install'}"

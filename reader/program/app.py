@@ -186,7 +186,7 @@ class _ReaderApp:
                 case "quit":
                     return
                 case "status" if is_full_screen:
-                    self._live.show_rejection("Ask in another terminal: tapmesh status")
+                    self._live.show_rejection("Run 'tapmesh status' in another terminal")
                 case "status":
                     self._console.show_status(self.tap_loop.machine)
                 case "help" | "?" if is_full_screen:
@@ -206,7 +206,7 @@ async def _open_page_servers(
     program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, info: PageInfo
 ) -> list[PageServer]:
     """Create the server for the local screen and, if enabled, the server for tablets."""
-    assert screens.page_port is not None, "without a page there is nothing to serve"
+    assert screens.page_port is not None, "a page port is required"
     directory, servers = program.device.identity.directory, list[PageServer]()
     tablets = None
     if screens.tablets is not None:
@@ -250,8 +250,8 @@ async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpRe
     """Run the warm-up and report its result. Raises `LocalError` if the device has no selling role."""
     if not device.certificate.roles & SELLING:
         raise LocalError(
-            f"{device.certificate.name} is enrolled neither as reader nor as till, so nothing it charges would count; "
-            f"nothing was started. Use a device that was enrolled for selling"
+            f"{device.certificate.name} is not enrolled as a reader or till, so its charges would be invalid; nothing "
+            "was started. Use a device with one of these roles"
         )
     # Use a throwaway VenueViews so that the dry-run taps leave no state behind.
     venue = VenueViews(device.views, partial(author_name, device))

@@ -30,6 +30,6 @@ def nfc_device(examined: ExaminedDevice) -> list[Diagnosis]:
     if path == NO_DEVICE:
         return [Diagnosis("nfc", Severity.GOOD, "disabled: this register takes cash and cards only", facts=details)]
     if path.startswith("udp"):
-        text = f"{path} is for emulated wristbands: for trying out, not for a bar"
+        text = f"{path} is for emulated wristbands: use it for testing only"
         return [Diagnosis("nfc", Severity.REMARK, text, 'plug the NFC reader in, and set device = "usb"', details)]
     return [Diagnosis("nfc", Severity.GOOD, f"{path} answers", facts=details)]

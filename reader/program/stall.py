@@ -51,7 +51,7 @@ ZONE: Final = "stall"
 _MANAGER_NAMES: Final = ("Office", "Manager")
 """Candidate names for the manager device, which must differ from the stall's name."""
 _INITIAL_SETTINGS: Final = b"""\
-# What this stall is set to; 'tapmesh device settings' shows everything that can stand here.
+# Settings of this stall; 'tapmesh device settings' lists all available keys.
 network = false
 """
 
@@ -74,22 +74,22 @@ def is_stall(directory: Path) -> bool:
         return True
     if directory.exists() or directory.is_symlink():
         raise NoStall(
-            f"{directory} is there already, and it is not a stall; nothing in it was touched. A new stall makes its "
-            "own directory: give a name that is not there yet"
+            f"{directory} already exists and is not a stall; nothing was changed. A new stall needs a directory that "
+            "does not exist yet"
         )
     return False
 
 
 def require_stall(directory: Path) -> None:
     if not is_stall(directory):
-        raise NoStall(f"there is no stall in {directory}; is that its name? Nothing was changed")
+        raise NoStall(f"there is no stall in {directory}: check the path. Nothing was changed")
 
 
 async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow]) -> None:
     """Create a stall atomically. Without `prices`, staff enter amounts manually."""
     if (problem := check_device_name(name)) is not None:
         raise StallNotCreated(
-            f"{name!r} cannot be the stall's name: {problem.replace('a device', 'a stall')}. Nothing was made"
+            f"invalid stall name {name!r}: {problem.replace('a device', 'a stall')}. Nothing was created"
         )
     with _staging_directory(directory) as staging:
         register, office = staging / "stall", staging / "stall" / OFFICE
@@ -114,20 +114,19 @@ def _staging_directory(directory: Path) -> Iterator[Path]:
         staging.mkdir(mode=0o700, exist_ok=True)
         descriptor = os.open(staging, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
-        raise StallNotCreated(f"{directory} cannot be made: {error.strerror}. Nothing was changed") from error
+        raise StallNotCreated(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise StallInUse(f"another program is making {directory} just now; this one did nothing") from error
+            raise StallInUse(f"another program is creating {directory}; nothing was changed") from error
         try:
             for leftover in staging.iterdir():
                 shutil.rmtree(leftover)
             yield staging
         except StorageError as error:
             raise StorageError(
-                f"writing to the disk failed, so {directory} was not made, and nothing of it was left behind: free "
-                f"some space, and try again. ({error})"
+                f"writing to the disk failed, so {directory} was not created: free some space, and try again. ({error})"
             ) from error
         finally:
             shutil.rmtree(staging, ignore_errors=True)
@@ -142,13 +141,13 @@ def require_closed(directory: Path) -> None:
             return
     except StoreInUse as error:
         raise StallInUse(
-            f"the stall in {directory} is open already, and goes on selling; this program did nothing. Its page: open "
+            f"the stall in {directory} is already open and keeps selling; nothing was changed. To see its page, open "
             f"{directory / LAUNCH_FILE} in the browser"
         ) from error
     except OSError as error:
         raise StorageError(
-            f"nothing can be written in {directory}: {error.strerror}. So nothing could be sold, and nothing was "
-            f"changed; what was sold before is still there"
+            f"cannot write to {directory}: {error.strerror}. The stall cannot sell. Nothing was changed, and earlier "
+            "sales are safe"
         ) from error
 
 
@@ -242,6 +241,6 @@ def price_changes(before: Catalogue | None, after: Catalogue, currency: Currency
         elif previous.price_minor != product.price_minor:
             yield f"{product.name}: {price}, was {currency.format(previous.price_minor)}"
         elif previous != product:
-            yield f"{product.name}: {price} as before, with another name, VAT, category, deposit or price by the hour"
+            yield f"{product.name}: {price} as before, with a new name, VAT, category, deposit or time-based price"
     for product in existing.values():
         yield f"not sold any more: {product.name}"

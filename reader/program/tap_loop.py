@@ -310,10 +310,10 @@ class TapLoop:
             case JournalTransaction():
                 self._journal.commit(action)
             case events.WriteSlot() | events.ReadBack():
-                assert chip is not None, "only a wristband that was just read is written"
+                assert chip is not None, "a write must follow a read of the wristband"
                 return self._perform_on_chip(action, chip)
             case events.Show() | events.RequestCardPayment():
-                raise AssertionError("done in the event loop")
+                raise AssertionError("this action must run in the event loop")
         return None
 
     def _perform_on_chip(self, effect: events.WriteSlot | events.ReadBack, chip: ChipProfile) -> ChipResponse:

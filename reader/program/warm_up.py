@@ -76,7 +76,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
     async def poll() -> str:
         assert antenna is not None
         found = await device.surroundings.in_thread(antenna.poll)
-        return "no wristband on it" if found is None else "there is a wristband on it"
+        return "no wristband present" if found is None else "a wristband is present"
 
     await step("views", views)
     await step("store", store)
@@ -120,7 +120,7 @@ async def _dry_taps(
         nursery.cancel_scope.cancel()
     durations_ms = [tap.total_us / 1000 for tap in terminal.recorder.take() if tap.total_us]
     if not durations_ms:
-        return "the first did not go green"
+        return "the first was not approved"
     return f"{len(durations_ms)}, the first in {durations_ms[0]:.1f} ms, the last in {durations_ms[-1]:.1f} ms"
 
 

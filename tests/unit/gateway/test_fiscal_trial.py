@@ -238,13 +238,13 @@ def test_example_is_replayed_and_its_last_sale_is_closed_online() -> None:
     [
         ("x_api_version", None, "X-Api-Version must be 2026-06-01"),
         ("x_api_version", "2026-05-04", "X-Api-Version must be 2026-06-01"),
-        ("x_idempotency_key", None, "X-Idempotency-Key must be a UUID of version 3 or 4"),
-        ("x_idempotency_key", "5A8B1C00-0000-4000-8000-000000000001", "in lower case"),
+        ("x_idempotency_key", None, "X-Idempotency-Key must be a lower-case UUID of version 3 or 4"),
+        ("x_idempotency_key", "5A8B1C00-0000-4000-8000-000000000001", "lower-case"),
         ("x_idempotency_key", "5a8b1c00-0000-5000-8000-000000000001", "version 3 or 4"),
         ("x_scope_identifier", "main-stage", "X-Scope-Identifier must be"),
         ("x_replay_hash", "A" * 65, "X-Replay-Hash must be base64 of at most 64"),
         ("x_replay_remaining", "-1", "X-Replay-Remaining must be 1 to 15 digits"),
-        ("x_replay_remaining", "3", "belongs to replayed records only"),
+        ("x_replay_remaining", "3", "only allowed on replayed records"),
     ],
 )
 def test_headers_are_validated_before_authentication(header: str, value: str | None, words: str) -> None:
@@ -255,8 +255,8 @@ def test_headers_are_validated_before_authentication(header: str, value: str | N
 @pytest.mark.parametrize(
     ("method", "path", "status", "words"),
     [
-        ("GET", "/receipts", 404, "there is no path"),
-        ("GET", "/api/v1/records", 404, "there is no path"),
+        ("GET", "/receipts", 404, "unknown path"),
+        ("GET", "/api/v1/records", 404, "unknown path"),
         ("PUT", "/systems", 405, "GET and POST"),
         ("DELETE", "/systems/1", 405, "GET and PATCH"),
         ("GET", "/tokens", 405, "POST"),
@@ -289,7 +289,7 @@ def test_token_lives_for_24_hours() -> None:
     office.sign_in(office.key)
     office.ok("GET", f"/systems/{office.system}")
     assert says(office.send("GET", "/records", authorization="Bearer x"), 401, "not issued here")
-    assert says(office.send("GET", "/records", authorization=None), 401, "must be Bearer")
+    assert says(office.send("GET", "/records", authorization=None), 401, "must be a Bearer token")
     assert says(office.send("POST", "/tokens", {"type": "API_KEY", "key": "a", "secret": "b"}), 401, "API key")
 
 
@@ -307,7 +307,7 @@ def test_too_many_tokens_in_a_minute() -> None:
     office.sign_in(office.key)
     content = {"type": "API_KEY", "key": office.key.key, "secret": office.key.secret}
     refused = office.send("POST", "/tokens", content)
-    assert says(refused, 429, "keep the one you have") and refused.headers == {"retry-after": "40"}
+    assert says(refused, 429, "reuse the current token") and refused.headers == {"retry-after": "40"}
     office.now += timedelta(seconds=40)
     office.sign_in(office.key)
 
@@ -316,12 +316,12 @@ def test_repeat_under_the_same_key_is_the_same_record_for_24_hours() -> None:
     office, key = Office(), "5a8b1c00-0000-4000-8000-ffffffffffff"
     first = office.send("POST", "/records", office.intention(), x_idempotency_key=key)
     assert says(
-        office.send("POST", "/records", office.intention(), x_idempotency_key=key, is_running=True), 409, "still runs"
+        office.send("POST", "/records", office.intention(), x_idempotency_key=key, is_running=True), 409, "in progress"
     )
     again = office.send("POST", "/records", office.intention(), x_idempotency_key=key)
     assert again == replace(first, headers={"x-idempotency-replayed": "true"})
     other = office.intention({"type": "TRANSACTION", "training": True})
-    assert says(office.send("POST", "/records", other, x_idempotency_key=key), 422, "another body")
+    assert says(office.send("POST", "/records", other, x_idempotency_key=key), 422, "different body")
     office.now += timedelta(hours=24, seconds=1)
     office.sign_in(office.key)
     late = office.send("POST", "/records", office.intention(), x_idempotency_key=key)
@@ -334,7 +334,7 @@ def test_corrected_body_needs_a_new_key() -> None:
     sale = office.begin_sale()
     assert office.send("POST", "/records", transaction(sale, numbered("b07")), x_idempotency_key=key).status == 400
     corrected = transaction(sale, numbered("B07"))
-    assert says(office.send("POST", "/records", corrected, x_idempotency_key=key), 422, "another body")
+    assert says(office.send("POST", "/records", corrected, x_idempotency_key=key), 422, "different body")
     office.ok("POST", "/records", corrected)
 
 
@@ -435,7 +435,7 @@ def test_rates_are_those_of_the_system(path: str, value: Any, words: str) -> Non
 @pytest.mark.parametrize(
     ("path", "value", "words"),
     [
-        ("breakdown.0.amount", "2.16", "do not make 13.00"),
+        ("breakdown.0.amount", "2.16", "do not add up to 13.00"),
         ("payments.0.details.amount", "12.99", "payments"),
         ("totals.vat", {"exclusive": "10.82", "amount": "2.18", "inclusive": "13.00"}, "breakdown, exclusive"),
         ("entries", RECEIPT["entries"] * 2, "lines of STANDARD"),
@@ -458,15 +458,15 @@ def test_non_canonical_record_is_rejected(customer: Json) -> None:
 
 def test_each_intention_is_closed_once() -> None:
     office = Office()
-    assert says(office.send("POST", "/records", transaction(ANCHOR, RECEIPT)), 404, "INTENTION comes before")
+    assert says(office.send("POST", "/records", transaction(ANCHOR, RECEIPT)), 404, "INTENTION must precede")
     sale = office.begin_sale()
     sold = office.ok("POST", "/records", transaction(sale, RECEIPT))
     assert (sold["state"], sold["mode"], sold["record"]) == ("COMPLETED", "FINISHED", {"id": sale})
     assert office.ok("GET", f"/records/{sale}")["used_in"] == {"id": sold["id"]}
-    assert says(office.send("POST", "/records", transaction(sale, RECEIPT)), 422, "closed once")
-    assert says(office.send("POST", "/records", transaction(sold["id"], RECEIPT)), 422, "must name an INTENTION")
+    assert says(office.send("POST", "/records", transaction(sale, RECEIPT)), 422, "already closed")
+    assert says(office.send("POST", "/records", transaction(sold["id"], RECEIPT)), 422, "an earlier INTENTION")
     by_offset = transaction(office.begin_sale(), RECEIPT, offset="0")
-    assert says(office.send("POST", "/records", by_offset), 422, "belongs to replayed records")
+    assert says(office.send("POST", "/records", by_offset), 422, "only allowed in replayed records")
 
 
 def test_receipt_can_be_duplicated_and_cancelled_once() -> None:
@@ -571,15 +571,15 @@ def event(office: Office) -> Json:
 @pytest.mark.parametrize(
     ("operation", "words"),
     [
-        ({"seed": SIGNATURE}, "the seed of record 2 of this outage must be the hash of the record before"),
+        ({"seed": SIGNATURE}, "the seed of record 2 of this outage must be the hash of the previous record"),
         ({"hash_": HASHES["operation"][0]}, "X-Replay-Hash is not the hash"),
         ({"recorded_at": "2026-07-04T21:12:01+02:00"}, "in the future"),
         ({"recorded_at": "2026-07-03T21:11:59+02:00"}, "more than 24 hours ago"),
         ({"recorded_at": "2026-07-04T21:10:04+02:00"}, "original order"),
         ({"record": {"id": ANCHOR}}, "still to be replayed"),
-        ({"remaining": 0}, "how many are left after this one: 1 after the 2"),
+        ({"remaining": 0}, "after this one: expected 1 (the previous record had 2)"),
         ({"content": transaction(ANCHOR, RECEIPT, offset="0")}, "must be the last record made online"),
-        ({"content": transaction(ANCHOR, RECEIPT, offset="2")}, "names no record before this one"),
+        ({"content": transaction(ANCHOR, RECEIPT, offset="2")}, "must refer to an earlier record"),
         ({"content": transaction(ANCHOR, RECEIPT)}, "has no record"),
     ],
 )
@@ -626,7 +626,7 @@ def test_interrupted_replay_keeps_its_offsets_and_seeds() -> None:
     assert (system["sales"], system["still_to_replay"], system["is_unbroken"]) == (3, 1, True)
     exact = Outage(Office(remaining="exact"))
     exact.sale(1)
-    assert says(exact.replay(exact.office.intention(), 1), 422, "how many are left")
+    assert says(exact.replay(exact.office.intention(), 1), 422, "counts the records after")
 
 
 def test_old_anchor_stays_valid_for_one_online_record() -> None:
@@ -655,12 +655,12 @@ def test_undocumented_behaviour_is_configurable() -> None:
     for place in ("record", "replayed_by"):
         office.state = replace(office.state, settings=office.state.settings.with_value("resolved_id", place))
         content = outage.replay(office.intention(), 0).body["content"]
-        assert says(office.send("POST", "/records", transaction(content["id"], RECEIPT)), 404, "there is no record")
+        assert says(office.send("POST", "/records", transaction(content["id"], RECEIPT)), 404, "unknown record")
         office.ok("GET", f"/records/{content['id']}")
         office.ok("POST", "/records", transaction(content[place]["id"], RECEIPT))
     with pytest.raises(ValueError, match="one of anchor, resolved"):
         TrialSettings().with_value("replay_record", "both")
-    with pytest.raises(ValueError, match="there is no setting"):
+    with pytest.raises(ValueError, match="unknown setting"):
         TrialSettings().with_value("colour", "red")
     with pytest.raises(ValueError, match="whole number"):
         TrialSettings().with_value("tokens_per_minute", "many")
@@ -683,7 +683,7 @@ def test_clock_is_moved_by_a_step_or_to_a_time() -> None:
     assert parse_clock_offset("2026-07-04T21:12:00+02:00", NOON, hour) == timedelta()
     assert parse_clock_offset("now", NOON, hour) == timedelta()
     for typed in ("", "soon", "2026-07-04T21:12:00", "+9999999d"):
-        with pytest.raises(ValueError, match="type clock and"):
+        with pytest.raises(ValueError, match="clock takes"):
             parse_clock_offset(typed, NOON, hour)
 
 

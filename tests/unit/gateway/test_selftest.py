@@ -156,7 +156,7 @@ def test_cable_that_was_not_pulled_proves_nothing(number: int) -> None:
     [
         (2, lost, SelftestVerdict.FAILED, "receipt 1 has not arrived"),
         (4, lost, SelftestVerdict.FAILED, "the bar is not paid for it"),
-        (1, twice, SelftestVerdict.FAILED, "receipt 1 is there 2 times: EUR 6.50 more than was sold"),
+        (1, twice, SelftestVerdict.FAILED, "receipt 1 is recorded 2 times: EUR 6.50 more than was sold"),
         (
             2,
             lambda _, action: action.method is PaymentMethod.CARD,
@@ -190,7 +190,9 @@ def test_wrongly_posted_wristband_payment_is_reported() -> None:
     seen = RegisterSnapshot(
         (ReceivedSale(b"", SaleBody(1, b"", cash_sale("A", 1, {1: 1}).order, ()), -650),), frozenset(), ()
     )
-    assert list(seen.problems(0, EUR.format)) == ["receipt 1: the ledger is EUR 6.50 away from what the wristband paid"]
+    assert list(seen.problems(0, EUR.format)) == [
+        "receipt 1: the ledger differs by EUR 6.50 from the amount that the wristband paid"
+    ]
     assert not list(seen.problems(1, EUR.format)), "what was before the tests is not theirs"
 
 
@@ -201,7 +203,7 @@ def test_device_of_a_real_event_is_refused_and_so_is_a_directory_without_a_ledge
     real = Venue().device("Bar A", Role.READER).write_directory(tmp_path / "bar")
     with pytest.raises(RealEvent, match=r"no test was started.*--test-event"):
         find_ledger(real)
-    with pytest.raises(LedgerNotFound, match="on the machine where that runs"):
+    with pytest.raises(LedgerNotFound, match="on the settlement service's machine"):
         find_ledger(tmp_path)
 
 

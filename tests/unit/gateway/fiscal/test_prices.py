@@ -22,7 +22,7 @@ def test_valid_french_price_list_is_accepted() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ("6.50,20", "6.50,19", "line 2: France has no VAT of 19 %"),
+        ("6.50,20", "6.50,19", "line 2: France has no VAT rate of 19 %"),
         ("4.35,10", "4.35,", "line 3: its VAT is missing"),
         ("Bar,0,20,\n", "", "needs a line 'Bar'"),
     ],
@@ -44,12 +44,12 @@ def test_example_company_is_valid() -> None:
     ("before", "after", "said"),
     [
         ("123456789", "12345678", "siren must be 9 digits"),
-        ("12345678900011", "99945678900011", "begins with the company's siren"),
+        ("12345678900011", "99945678900011", "must begin with the company's siren"),
         ('"Main site"', f'"{"x" * 33}"', "at most 32 characters"),
         ('["Bar A"]', '["Bar A", "Bar A"]', "must be unique"),
         ("12-31", "31-12", "month and day"),
-        ("[company]", "[firm]", "there is no"),
-        ('"Riverside"', "7", "trade_name must be a text"),
+        ("[company]", "[firm]", "is missing"),
+        ('"Riverside"', "7", "trade_name must be a string"),
     ],
 )
 def test_company_file_errors_are_explained(before: str, after: str, said: str) -> None:

@@ -239,7 +239,7 @@ def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
 
 
 def test_unknown_vat_rate_is_rejected() -> None:
-    with pytest.raises(NoVatCode, match="no VAT of 19 %"):
+    with pytest.raises(NoVatCode, match="no VAT rate of 19 %"):
         records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
 
 

@@ -123,7 +123,7 @@ def test_backup_beside_a_stale_wal_is_not_opened(service: Service, tmp_path: Pat
     cut_off.parent.mkdir()
     shutil.copy(f"{service.path}-wal", f"{cut_off}-wal")
     shutil.copy(tmp_path / "backup.db", cut_off)
-    with pytest.raises(LedgerDamaged, match="belongs to another ledger"):
+    with pytest.raises(LedgerDamaged, match="does not belong to the ledger"):
         inspect_ledger_file(cut_off)
 
 

@@ -65,7 +65,7 @@ def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
     "request_", [PaymentRequest(0, "978"), PaymentRequest(-650, "978"), PaymentRequest(2**31, "978")]
 )
 def test_out_of_range_amount_is_a_local_error(request_: PaymentRequest) -> None:
-    with pytest.raises(LocalError, match="takes amounts from"):
+    with pytest.raises(LocalError, match="accepts amounts from"):
         request_.fields()
 
 
@@ -84,11 +84,11 @@ def test_parsing_is_independent_of_chunk_boundaries() -> None:
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (b"HTTP/1.1 400 Bad Request", "begins with 'HT' and not with CZ"),
+        (b"HTTP/1.1 400 Bad Request", "begins with 'HT' instead of CZ"),
         (b"AE00210CZ0040300", "begins with 'AE'"),
         (b"CZ0040300AE0x210", "length of AE is not a number"),
         (b"CZ0040300AE-0110", "length of AE is not a number"),
-        (b"CZ0040300AE00210AE00201", "AE is there twice"),
+        (b"CZ0040300AE00210AE00201", "AE occurs twice"),
         (b"CZ0040300AC003\xc3\xa912", "value of AC has characters"),
         (b"CZ0040300AC003a\nb", "value of AC has characters"),
         (b"CZ0040300\xff\xff003abc", "a tag has characters"),

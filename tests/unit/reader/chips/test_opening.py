@@ -96,7 +96,7 @@ def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([port], "pn532", False))
     with closing(opening.open_exclusive_tty(port)) as first:
         first.open(port, 921_600)
-        with pytest.raises(NoReaderDevice, match=r"another program uses .* 'fuser -v /dev/ttyUSB0'"):
+        with pytest.raises(NoReaderDevice, match=r"another program is using .* 'fuser -v /dev/ttyUSB0'"):
             open_radio(PATH)
         assert first.baudrate == 921_600 and termios.tcgetattr(other_end)[5] == termios.B921600
 
@@ -111,11 +111,11 @@ def error_message(path: str) -> str:
 @pytest.mark.parametrize(
     ("number", "usb", "line"),
     [
-        (errno.EACCES, r"may not open it: 'sudo sh .*packaging/install'", r"may not open /dev/ttyUSB0.*'sudo sh "),
-        (errno.EBUSY, r"another program has it: 'sudo sh .*'systemctl stop pcscd", r"'fuser -v /dev/ttyUSB0'"),
-        (errno.ENOENT, r"'apt-get install libusb-1.0-0'", r"there is no /dev/ttyUSB0. Plug"),
-        (errno.ENODEV, r"plug it in.*'--device tty:USB0:pn532'", r"switches say UART"),
-        (errno.EIO, r"plug it in", r"plug it in again"),
+        (errno.EACCES, r"denied.* 'sudo sh .*packaging/install'", r"denied.* /dev/ttyUSB0.*'sudo sh "),
+        (errno.EBUSY, r"another program: run 'sudo sh .*'systemctl stop pcscd", r"'fuser -v /dev/ttyUSB0'"),
+        (errno.ENOENT, r"'apt-get install libusb-1.0-0'", r"/dev/ttyUSB0 does not exist. Plug"),
+        (errno.ENODEV, r"plug it in.*'--device tty:USB0:pn532'", r"switches are set to UART"),
+        (errno.EIO, r"plug it in", r"reconnect it"),
     ],
 )
 def test_each_failure_has_its_own_message_and_fix(
@@ -136,9 +136,9 @@ def test_each_failure_has_its_own_message_and_fix(
 
 def test_invalid_path_error_suggests_a_valid_path(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "use 'usb', or 'tty:USB0:pn532'" in error_message("/dev/ttyUSB0")
-    assert "there is no /dev/ttyNOSUCH9" in error_message("tty:NOSUCH9:pn532")
+    assert "/dev/ttyNOSUCH9 does not exist" in error_message("tty:NOSUCH9:pn532")
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: (["/dev/ttyUSB0"], "pn53", False))
-    assert "names no kind of NFC reader" in error_message("tty:USB0:pn53")
+    assert "unknown serial NFC driver" in error_message("tty:USB0:pn53")
 
 
 def test_each_usb_reader_that_can_be_ordered_gets_its_rule_and_every_file_is_installed() -> None:

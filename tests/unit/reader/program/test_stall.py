@@ -51,7 +51,7 @@ async def test_two_programs_do_not_make_one_stall(tmp_path: Path) -> None:
     descriptor = os.open(other, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        with pytest.raises(stall.StallInUse, match="another program is making"):
+        with pytest.raises(stall.StallInUse, match="another program is creating"):
             await stall.make_stall(tmp_path / "stall", "Marie", EUR, PRICES)
         assert other.exists()
     finally:
@@ -93,7 +93,7 @@ def test_price_changes_are_listed() -> None:
     )
     assert list(stall.price_changes(before, after, EUR)) == [
         "Beer: EUR 7.00, was EUR 6.50",
-        "Fries: EUR 4.35 as before, with another name, VAT, category, deposit or price by the hour",
+        "Fries: EUR 4.35 as before, with a new name, VAT, category, deposit or time-based price",
         "new: Ice, EUR 0.01",
         "not sold any more: Tea",
     ]
