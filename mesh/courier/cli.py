@@ -59,7 +59,9 @@ async def _command_loop(program: Program) -> None:
             case ["quit"]:
                 return
             case _:
-                program.emit("unknown", f"unknown command {line!r}; there are: walk ZONE, status, quit", command=line)
+                program.emit(
+                    "unknown", f"unknown command {line!r}; valid commands: walk ZONE, status, quit", command=line
+                )
 
 
 async def walk(program: Program, zone: str) -> None:

@@ -31,7 +31,7 @@ from mesh.courier.parcels import NONCE_BYTES, PARCEL_VERSION, BadParcel, Unknown
 from mesh.limits import PHONES_INVENTORY_BYTES_MAX
 
 ENVELOPE_RECIPIENTS_MAX: Final = 1536
-"""With this many boxes, the largest parcel still fits into one request of a phone."""
+"""With this many boxes, the largest encrypted chunk still fits into one request from a phone."""
 _HEADER: Final = (PARCEL_VERSION, bytes(KEY_ID_BYTES), bytes(NONCE_BYTES))
 _PREFIX: Final = encode([*_HEADER, b""])[:-1]
 
@@ -63,13 +63,13 @@ def is_envelope(data: bytes) -> bool:
 
 
 def unwrap(envelope: bytes, serial: int, link_seed: bytes) -> tuple[bytes, dict[bytes, bytes]]:
-    """Return the parcel in an envelope, and its key by id. Raise `UnknownKey` if this device is not a recipient."""
+    """Return an envelope's encrypted chunk and its key by id. Raise `UnknownKey` for a non-recipient."""
     _, _, content = split_parcel(envelope, PHONES_INVENTORY_BYTES_MAX)
     match decode_array(content, bytes_max=PHONES_INVENTORY_BYTES_MAX):
         case [list(boxes), bytes(parcel)] if len(boxes) <= ENVELOPE_RECIPIENTS_MAX:
             identifier, _, _ = split_parcel(parcel)
         case _:
-            raise BadParcel(f"an envelope holds at most {ENVELOPE_RECIPIENTS_MAX} boxes and one parcel")
+            raise BadParcel(f"an envelope must have at most {ENVELOPE_RECIPIENTS_MAX} sealed boxes and one chunk")
     own_serial = encode_serial(serial)
     for pair in boxes:
         match pair:
@@ -77,5 +77,5 @@ def unwrap(envelope: bytes, serial: int, link_seed: bytes) -> tuple[bytes, dict[
                 if recipient == own_serial:
                     return parcel, {identifier: open_box(KeyName(0, identifier), box, link_seed)}
             case _:
-                raise BadParcel(f"a box is [serial, {BOX_BYTES} bytes]")
-    raise UnknownKey("it is encrypted for other devices only")
+                raise BadParcel(f"a sealed box must be [serial, {BOX_BYTES} bytes]")
+    raise UnknownKey("the chunk is encrypted for other devices only")

@@ -65,7 +65,7 @@ def parse_chunk_name(text: str) -> ChunkName:
     """Parse the result of `str(name)`, or raise :class:`BadParcel`."""
     match = _NAME.fullmatch(text)
     if match is None or not int(match[2]) <= int(match[3]) <= ENTRY_SEQ_MAX:
-        raise BadParcel(f"{text[:80]!r} is not the name of a parcel")
+        raise BadParcel(f"invalid chunk name {text[:80]!r}")
     return ChunkName(bytes.fromhex(match[1]), int(match[2]), int(match[3]), bytes.fromhex(match[4]))
 
 
@@ -81,7 +81,7 @@ def encrypt_chunk(
 
 
 def split_parcel(parcel: bytes, bytes_max: int = PARCEL_BYTES_MAX) -> tuple[bytes, bytes, bytes]:
-    """Return a parcel's key id, nonce and ciphertext, or raise a `PeerError`."""
+    """Return an encrypted chunk's key id, nonce and ciphertext, or raise a `PeerError`."""
     match decode_array(parcel, bytes_max=bytes_max):
         case [1, bytes(key), bytes(nonce), bytes(ciphertext)] if len(key) == KEY_ID_BYTES and len(nonce) == NONCE_BYTES:
             return key, nonce, ciphertext
@@ -96,13 +96,13 @@ def decrypt_chunk(name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], r
     """
     identifier, nonce, ciphertext = split_parcel(parcel)
     if identifier not in keys:
-        raise UnknownKey("it is encrypted under a key that this device has not received")
+        raise UnknownKey("the chunk is encrypted under a key that this device has not received")
     try:
         plaintext = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
             ciphertext, _associated_data(name, root.venue_id), nonce, keys[identifier]
         )
     except nacl.exceptions.CryptoError as error:
-        raise BadParcel("it was changed on the way, or is not what its name says") from error
+        raise BadParcel("the chunk was modified in transit or does not match its name") from error
     match decode_array(plaintext, bytes_max=PARCEL_BYTES_MAX):
         case [bytes(genesis_entry), int(count), bytes(entries)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
             return _verify_chunk(name, genesis_entry, validate_batch(name.log_id, split_batch(count, entries)), root)
@@ -117,7 +117,7 @@ def _verify_chunk(name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root
     if (batch.first_seq, batch.last_seq, batch.tip_id[:TIP_BYTES]) != (name.first_seq, name.last_seq, name.tip):
         raise BadParcel("the chunk's entries do not match its name")
     if first_bad_signature(batch, genesis.certificate.log_key) is not None:
-        raise BadSignature(f"an entry of {genesis.certificate.name!r} in it has a bad signature")
+        raise BadSignature(f"an entry of {genesis.certificate.name!r} in the chunk has a bad signature")
     return BatchImported(genesis, batch)
 
 

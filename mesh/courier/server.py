@@ -59,7 +59,7 @@ _PARCEL_PATH: Final = "/parcel/"
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
 _KEY_ALERT: Final = Alert(
     "bundle key",
-    "a device has no safe bundle key, so phones may need extra trips and older devices cannot read their parcels",
+    "a device has no safe bundle key, so phones may need extra trips and older devices cannot read their chunks",
     "run 'tapmesh venue publish' in the office, then send a phone round",
 )
 
@@ -81,7 +81,7 @@ async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
         try:
             return await trio.open_tcp_listeners(at.port, host=at.host)
         except OSError as error:
-            text = f"no page for phones at {at} yet ({error.strerror or error}); everything else works"
+            text = f"cannot serve phones at {at} yet ({error.strerror or error}); everything else works"
             if text != last_reported:
                 program.emit("note", text, text=text)
             last_reported = text
@@ -129,7 +129,7 @@ class PhoneServer:
             return _json_response(self._describe_device())
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))
-        return self._files.get(path) or error_response(HTTPStatus.NOT_FOUND, "there is no such page")
+        return self._files.get(path) or error_response(HTTPStatus.NOT_FOUND, "page not found")
 
     async def _post(self, request: Request) -> Response:
         if request.method == "POST" and request.path == "/carry":

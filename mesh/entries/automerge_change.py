@@ -37,7 +37,7 @@ _BOOLEAN, _STRING, _RAW = 4, 5, 7
 
 
 class BadChange(PeerError):
-    """The data is not a single uncompressed Automerge change."""
+    """The data is not a single uncompressed Automerge change. Ledgers store the messages of :func:`parse_change`."""
 
 
 class ChangeTooBig(BadChange):

@@ -37,7 +37,7 @@ _V1_FIELDS = 5
 
 
 class BadCatalogue(PeerError):
-    """Malformed CATALOGUE entry body."""
+    """Malformed CATALOGUE entry body. Ledgers store the message, so its wording must not change."""
 
 
 @dataclass(frozen=True, slots=True)

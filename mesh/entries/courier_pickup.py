@@ -44,9 +44,9 @@ def decode_pickup(body: bytes) -> Pickup:
         case [bytes(phone), list(logs)] if len(phone) == PHONE_ID_BYTES and 1 <= len(logs) <= CARRIED_LOGS_MAX:
             positions = tuple(map(_parse_log_position, logs))
         case _:
-            raise BadPickup("what a phone carries is [phone(8), [[log, last seq], ...]]")
+            raise BadPickup("a CARRIED body must be [phone(8), [[log, last seq], ...]]")
     if any(after <= before for (before, _), (after, _) in pairwise(positions)):
-        raise BadPickup("the logs that a phone carries are ordered by their ids, each once")
+        raise BadPickup("log ids must be unique and in ascending order")
     return Pickup(phone, positions)
 
 
@@ -55,7 +55,7 @@ def _parse_log_position(value: object) -> tuple[bytes, int]:
         case [bytes(log_id), seq] if len(log_id) == LOG_ID_BYTES and is_int_in(seq, 0, ENTRY_SEQ_MAX):
             return log_id, seq
         case _:
-            raise BadPickup("a log that a phone carries is [log id(16), last seq]")
+            raise BadPickup("a log position must be [log id(16), last seq]")
 
 
 def _show(pickup: Pickup) -> dict[str, DisplayValue]:

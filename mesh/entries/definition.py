@@ -21,7 +21,11 @@ Body = TypeVar("Body")
 
 
 class InvalidEntry(PeerError):
-    """An entry violates a rule of its kind. The ledger stores the message as the reason for quarantining it."""
+    """An entry violates a rule of its kind.
+
+    The ledger stores the message as a quarantine reason, which audits compare. Error messages must therefore not change
+    in this module, or for ABORT, BORNE, CATALOGUE, CHECK_REQUEST, FORK_PROOF, REVOCATION, SALE, STOCK and VENUE_CHANGE.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,7 +62,7 @@ def decode_end(body: bytes) -> EndBody:
         case [money, list(taps)] if len(taps) <= UNFINISHED_PER_END_MAX:
             return EndBody(None if money is None else parse_known_head(money), tuple(map(_parse_unfinished_tap, taps)))
         case _:
-            raise BadEnd(f"an end's body is [money, taps], with {UNFINISHED_PER_END_MAX} taps at most")
+            raise BadEnd(f"an END body must be [money, taps], with at most {UNFINISHED_PER_END_MAX} taps")
 
 
 def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
@@ -75,7 +75,7 @@ def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
         ):
             return UnfinishedTap(tap_id, Operation(operation), amount, card)
         case _:
-            raise BadEnd("an unfinished tap is [tap_id(16), operation, amount, card(8)]")
+            raise BadEnd("an unfinished tap must be [tap_id(16), operation, amount, card(8)]")
 
 
 def _show(end: EndBody) -> dict[str, DisplayValue]:

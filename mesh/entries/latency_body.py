@@ -168,7 +168,7 @@ def decode_latency(body: bytes) -> LatencyBody:
         case [int(version), list(measures), slowest] if version == LATENCY_VERSION:
             pass
         case _:
-            raise BadLatency("a latency entry is [1, histograms, slowest tap]")
+            raise BadLatency("a LATENCY body must be [1, histograms, slowest tap]")
     pairs = _parse_measures(measures)
     return LatencyBody({measure: _parse_bins(flat) for measure, flat in pairs}, _parse_slowest(slowest))
 
@@ -176,16 +176,16 @@ def decode_latency(body: bytes) -> LatencyBody:
 def _parse_measures(items: Sequence[Value]) -> list[tuple[int, Value]]:
     """Parse [measure, value] pairs, whose measures must be strictly ascending."""
     if len(items) > LATENCY_MEASURES_MAX:
-        raise BadLatency(f"a latency entry has at most {LATENCY_MEASURES_MAX} measures")
+        raise BadLatency(f"a LATENCY body must have at most {LATENCY_MEASURES_MAX} measures")
     pairs: list[tuple[int, Value]] = []
     for item in items:
         match item:
             case [measure, value] if type(measure) is int and measure >= 0:
                 pairs.append((measure, value))
             case _:
-                raise BadLatency("a measure is a number and what was measured")
+                raise BadLatency("a measure must be [number, value]")
     if any(measure >= following for (measure, _), (following, _) in pairwise(pairs)):
-        raise BadLatency("measures rise")
+        raise BadLatency("measures must be in ascending order")
     return pairs
 
 
@@ -199,17 +199,17 @@ def _flatten_bins(bins: Mapping[int, int]) -> list[int]:
 
 def _parse_bins(flat: Value) -> dict[int, int]:
     if type(flat) is not list or not flat or len(flat) % 2 or {type(number) for number in flat} != {int}:
-        raise BadLatency("a histogram is a list of steps and counts")
+        raise BadLatency("a histogram must be a list of steps and counts")
     numbers = [number for number in flat if type(number) is int]
     bins: dict[int, int] = {}
     index = 0
     for step, count in zip(numbers[::2], numbers[1::2], strict=True):
         if count < 1 or step < 0 or (step == 0 and bins):
-            raise BadLatency("bins of a histogram rise, and none is empty")
+            raise BadLatency("histogram bins must be non-empty and in ascending order")
         index += step
         bins[index] = count
     if index > _BIN_MAX or sum(bins.values()) > LATENCY_TAPS_MAX:
-        raise BadLatency(f"a histogram counts at most {LATENCY_TAPS_MAX} taps of {LATENCY_US_MAX} microseconds")
+        raise BadLatency(f"a histogram must not exceed {LATENCY_TAPS_MAX} taps or {LATENCY_US_MAX} microseconds")
     return bins
 
 
@@ -220,10 +220,10 @@ def _parse_slowest(value: Value) -> TapTimes | None:
         case [bytes(tap_id), list(items)] if len(tap_id) == TAP_ID_BYTES:
             pass
         case _:
-            raise BadLatency("the slowest tap is [tap id, durations]")
+            raise BadLatency("the slowest tap must be [tap id, durations]")
     durations = {}
     for measure, microseconds in _parse_measures(items):
         if not is_int_in(microseconds, 0, LATENCY_US_MAX):
-            raise BadLatency(f"a duration is 0 to {LATENCY_US_MAX} microseconds")
+            raise BadLatency(f"a duration must be 0 to {LATENCY_US_MAX} microseconds")
         durations[measure] = microseconds
     return TapTimes(tap_id, durations)

@@ -43,7 +43,7 @@ def decode_reimbursement(body: bytes) -> ReimbursementBody:
             TAP_ID_BYTES,
         ) and is_int_in(amount, 1, AMOUNT_MINOR_MAX):
             return ReimbursementBody(card, consumed, tap_id, amount)
-        case _:
+        case _:  # Ledgers store this message, so its wording must not change.
             raise BadTapBody("what the venue bears is [card(8), consumed(16), tap_id(16), amount_minor]")
 
 

@@ -36,7 +36,7 @@ def decode_rules(body: bytes) -> int:
         case [newest] if is_int_in(newest, RULES_INITIAL, MONEY_RULES_MAX):
             return newest
         case _:
-            raise BadRules("the rules that a device knows are [newest]")
+            raise BadRules("a RULES body must be [version]")
 
 
 RULES: Final = EntryDefinition(

@@ -38,7 +38,7 @@ _BAD_LINE: Final = "a line of an order has nine fields, each within its range"
 
 
 class BadSale(PeerError):
-    """Malformed SALE entry body."""
+    """Malformed SALE entry body. Ledgers store the message, so its wording must not change."""
 
 
 class LineKind(IntEnum):

@@ -80,9 +80,9 @@ def decode_staff(body: bytes) -> StaffList:
         ):
             cashiers = tuple(map(_parse_cashier, people))
         case _:
-            raise BadStaff("a list of staff is [1, the lists that it replaces, salt, people]")
+            raise BadStaff("a STAFF body must be [1, replaced digests, salt, cashiers]")
     if len({cashier.number for cashier in cashiers}) < len(cashiers):
-        raise BadStaff("two people of a list have one number")
+        raise BadStaff("cashier numbers must be unique")
     return StaffList(salt, cashiers, tuple(replaces), hashlib.sha256(body).digest())
 
 
@@ -96,7 +96,7 @@ def _parse_cashier(value: Value) -> Cashier:
         ):
             return Cashier(number, name, hashed)
         case _:
-            raise BadStaff("somebody in a list of staff is [number, name, hash]")
+            raise BadStaff("a cashier must be [number, name, hash]")
 
 
 def _show(staff: StaffList) -> dict[str, DisplayValue]:

@@ -29,7 +29,7 @@ StockKey: TypeAlias = tuple[str, int]
 
 
 class BadDelivery(PeerError):
-    """Malformed STOCK entry body."""
+    """Malformed STOCK entry body. Ledgers store the message, so its wording must not change."""
 
 
 @dataclass(frozen=True, slots=True)

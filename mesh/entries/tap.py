@@ -37,7 +37,7 @@ def _show_record(data: bytes) -> dict[str, DisplayValue]:
 
 def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     result = read_tap(body, author_of(author), entry_id=bytes(32), log=0, seq=0)
-    return f"the tap counts for nothing: {result.value}" if isinstance(result, TapRejection) else None
+    return f"invalid tap: {result.value}" if isinstance(result, TapRejection) else None
 
 
 def _show_abort(abort: AbortBody) -> dict[str, DisplayValue]:

@@ -123,32 +123,32 @@ def _strict_values(body: bytes) -> TapValues:
 def check_tap_values(values: object) -> None:
     """Check types, lengths and ranges of a decoded TAP body, or raise :class:`BadTapBody`."""
     if type(values) is not list:
-        raise BadTapBody("a tap's body is an array")
+        raise BadTapBody("a TAP body must be an array")
     if len(values) != 6:
         _check_about(values)
         check_tap_values(values[:6])
         return
     tap_id, operation, amount, witness, written, document = values
     if type(tap_id) is not bytes or type(witness) is not bytes or type(written) is not bytes:
-        raise BadTapBody("tap id, witness and written record are byte strings")
+        raise BadTapBody("tap id, witness and written record must be byte strings")
     if type(document) is not bytes or type(operation) is not int or type(amount) is not int:
-        raise BadTapBody("operation and amount are integers, the document digest is a byte string")
+        raise BadTapBody("operation and amount must be integers, and the document digest a byte string")
     if len(tap_id) != TAP_ID_BYTES or len(document) != 32:
-        raise BadTapBody("a tap id has 16 bytes and a document digest 32")
+        raise BadTapBody("a tap id must have 16 bytes and a document digest 32")
     if len(witness) > CARD_SLOT_BYTES_MAX or not 0 < len(written) <= CARD_SLOT_BYTES_MAX:
-        raise BadTapBody(f"a sealed card record has at most {CARD_SLOT_BYTES_MAX} bytes")
+        raise BadTapBody(f"a wristband record must have at most {CARD_SLOT_BYTES_MAX} bytes")
     if not 0 <= amount <= AMOUNT_MINOR_MAX:
         raise BadTapBody("the amount is out of range")
     if not 0 <= operation <= _OPERATION_MAX:
-        raise BadTapBody(f"operation {operation} is not known here")
+        raise BadTapBody(f"unknown operation {operation}")
 
 
 def _check_about(values: list[object]) -> None:
     if len(values) != 7:
-        raise BadTapBody("a tap's body is [tap_id, operation, amount, witness, written, document], and perhaps about")
+        raise BadTapBody("a TAP body must be [tap_id, operation, amount, witness, written, document, optional about]")
     operation, about = values[1], values[6]
     if type(operation) is not int or type(about) is not bytes or len(about) != ABOUT_BYTES.get(operation):
-        raise BadTapBody("only a void names a tap (16 bytes), and a reissue a record (42 bytes)")
+        raise BadTapBody("'about' must be a 16-byte tap id for a void, a 42-byte record for a reissue, or absent")
 
 
 def decode_abort(body: bytes) -> AbortBody:
@@ -156,5 +156,5 @@ def decode_abort(body: bytes) -> AbortBody:
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(tap_id), bytes(written_hash)] if len(tap_id) == TAP_ID_BYTES and len(written_hash) == 32:
             return AbortBody(tap_id, written_hash)
-        case _:
+        case _:  # Ledgers store this message, so its wording must not change.
             raise BadTapBody("an abort's body is [tap_id(16), written_hash(32)]")

@@ -40,7 +40,7 @@ _READ: Final = struct.Struct(">B12sIII")
 
 
 class TapRejection(Enum):
-    """The reason why a money entry is invalid."""
+    """The reason why a money entry is invalid. Ledgers store the values, so their wording must not change."""
 
     MALFORMED = "its body is not a tap"
     ROLE = "its device's role does not allow this operation"

@@ -2,7 +2,7 @@
 
 ::
 
-    TILL body = [1, what, cashier, amount_minor, note, closing]
+    TILL body = [1, action, cashier, amount_minor, note, closing]
     closing   = [] or [z, first_receipt, last_receipt, expected_minor, total_minor, absolute_minor]
 
 A close includes the running totals of its Z (end-of-day) report, so the next report needs no earlier entries: the sum
@@ -71,16 +71,16 @@ class TillBody:
 def decode_till(body: bytes) -> TillBody:
     """Decode and validate a TILL body, or raise :class:`BadTill` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [1, what, cashier, amount, str(note), list(closing)] if (
-            is_int_in(what, 0, max(TillAction))
+        case [1, action, cashier, amount, str(note), list(closing)] if (
+            is_int_in(action, 0, max(TillAction))
             and is_int_in(cashier, 0, UINT32_MAX)
             and is_int_in(amount, 0, AMOUNT_MINOR_MAX)
             and len(note) <= TILL_NOTE_CHARS_MAX
-            and bool(closing) is (what == TillAction.CLOSE)
+            and bool(closing) is (action == TillAction.CLOSE)
         ):
-            return TillBody(TillAction(what), cashier, amount, note, _parse_closing(closing) if closing else None)
+            return TillBody(TillAction(action), cashier, amount, note, _parse_closing(closing) if closing else None)
         case _:
-            raise BadTill("what happened at a register is [1, what, cashier, amount_minor, note, closing]")
+            raise BadTill("a TILL body must be [1, action, cashier, amount_minor, note, closing]")
 
 
 def _parse_closing(value: list[Value]) -> ClosingTotals:
@@ -95,7 +95,7 @@ def _parse_closing(value: list[Value]) -> ClosingTotals:
         ):
             return ClosingTotals(z, first, last, expected, total, absolute)
         case _:
-            raise BadTill("a close has six totals, each within its range")
+            raise BadTill("a closing must have six totals, each within its range")
 
 
 def _show(till: TillBody) -> dict[str, DisplayValue]:

@@ -94,15 +94,15 @@ class WristbandRecord:
 def decode_record(data: bytes) -> WristbandRecord:
     """Parse exactly 42 bytes, or raise :class:`BadWristbandRecord`."""
     if len(data) != RECORD_BYTES:
-        raise BadWristbandRecord(f"a card record has {RECORD_BYTES} bytes, not {len(data)}")
+        raise BadWristbandRecord(f"a wristband record must have {RECORD_BYTES} bytes, not {len(data)}")
     version, *fields = _LAYOUT.unpack(data)
     if version not in {RECORD_VERSION, PACKED_VERSION}:
-        raise BadWristbandRecord(f"card record version {version} is not known here")
+        raise BadWristbandRecord(f"unknown wristband record version {version}")
     record = WristbandRecord(*(*fields, version))
     if max(record.balance, record.offline_spent) > AMOUNT_MINOR_MAX:
-        raise BadWristbandRecord("the card record's amounts are out of range")
+        raise BadWristbandRecord("the wristband record's amounts are out of range")
     if version == PACKED_VERSION and not fits_packed(data):
-        raise BadWristbandRecord("no small chip can hold this card record, though it says so")
+        raise BadWristbandRecord("the wristband record has version 2 but does not fit the packed format")
     return record
 
 

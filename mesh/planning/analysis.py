@@ -62,8 +62,8 @@ def warnings(plan: VenuePlan) -> list[str]:
     if not any(zone.gateway for zone in plan.zones):
         messages.append("No zone has a gateway, so no money settles in this plan: name one with --gateway ZONE.")
     messages += [
-        f"The network {','.join(network)} has no gateway. Readers of different zones hear each other through a gateway "
-        f"or a courier only, so it joins nothing: put a gateway into one of its zones."
+        f"The network {','.join(network)} has no gateway. Readers of different zones sync only through a gateway "
+        f"or a courier, so it connects nothing: add a gateway to one of its zones."
         for network in plan.networks
         if not plan.has_gateway(network)
     ]
@@ -71,7 +71,7 @@ def warnings(plan: VenuePlan) -> list[str]:
     reached |= {stop for courier in plan.couriers for stop in plan.stops(courier)}
     unreachable = [zone.name for zone in plan.zones if zone.name not in reached]
     if unreachable and len(plan.zones) > 1:
-        messages.append(f"Nothing leads to {', '.join(unreachable)}: on no network, and no courier walks there.")
+        messages.append(f"No network or courier reaches {', '.join(unreachable)}.")
     return messages
 
 

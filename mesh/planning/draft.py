@@ -78,9 +78,7 @@ def parse_outage(text: str) -> OutagePattern:
     """Parse a mean duration and interval, such as `6m/40m`."""
     match = _OUTAGE.fullmatch(text)
     if match is None:
-        raise BadPlan(
-            f"{text!r} does not say how long and how often: write 6m/40m for 6 minutes of each 40, on average"
-        )
+        raise BadPlan(f"{text!r} is not a valid outage: write 6m/40m for 6 minutes of each 40, on average")
     return OutagePattern(parse_length(match[1]), parse_length(match[2]))
 
 
@@ -88,7 +86,7 @@ def parse_velocity(text: str) -> tuple[int, int]:
     """Parse a velocity limit such as `12/10m` into taps and seconds."""
     taps, slash, window = text.partition("/")
     if not slash or not taps.strip().isdecimal() or not taps.isascii():
-        raise BadPlan(f"{text!r} does not say how many taps in which time: write 12/10m for 12 taps in 10 minutes")
+        raise BadPlan(f"{text!r} is not a valid velocity: write 12/10m for 12 taps in 10 minutes")
     return int(taps.strip()[:9]), round(parse_length(window))
 
 

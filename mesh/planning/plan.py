@@ -153,7 +153,7 @@ def parse_length(text: str) -> float:
     """
     match = _LENGTH.fullmatch(text.strip())
     if match is None or not any(match.groups()):
-        raise BadPlan(f"{text!r} is not a length of time: write it like 90s, 20m or 1h30m")
+        raise BadPlan(f"{text!r} is not a duration: write it like 90s, 20m or 1h30m")
     hours, minutes, seconds = (float(part or 0) for part in match.groups())
     total = hours * 3600 + minutes * 60 + seconds
     if total > limits.PLAN_DURATION_S_MAX:
@@ -182,13 +182,11 @@ def format_length(seconds: float) -> str:
 
 def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
     if not 1 <= len(zones) <= limits.ZONES_MAX:
-        raise BadPlan(
-            f"a plan has 1 to {limits.ZONES_MAX} zones, and this one has {len(zones)}: add one with --zone main:12"
-        )
+        raise BadPlan(f"a plan must have 1 to {limits.ZONES_MAX} zones, not {len(zones)}: add one with --zone main:12")
     for index, zone in enumerate(zones):
         _check_name(zone.name, index)
         if any(other.name == zone.name for other in zones[:index]):
-            raise BadPlan(f"there are two zones {zone.name!r}: rename one", table="zone", index=index, key="name")
+            raise BadPlan(f"duplicate zone {zone.name!r}: rename one", table="zone", index=index, key="name")
         if not 0 <= zone.readers <= limits.PLAN_READERS_PER_ZONE_MAX:
             message = f"zone {zone.name!r} has {zone.readers} readers: write a number from 0 to "
             raise BadPlan(f"{message}{limits.PLAN_READERS_PER_ZONE_MAX}", table="zone", index=index, key="readers")
@@ -196,7 +194,7 @@ def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
             if outage is not None:
                 _check_outage(zone.name, outage, index, key)
     if sum(zone.readers for zone in zones) < 2:
-        raise BadPlan("a clone needs two readers to be used at, and this venue has fewer: give zones more readers")
+        raise BadPlan("a plan needs at least two readers to model a clone: add readers to a zone")
 
 
 def _check_name(name: str, index: int) -> None:
@@ -231,8 +229,7 @@ def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, inde
             message = f"there is no zone {name!r} for this {table}: the zones are {', '.join(known)}"
             raise BadPlan(message, table=table, index=index, key=key)
     if len(set(names)) < 2:
-        joins = "joins" if table == "network" else "walks between"
-        raise BadPlan(f"a {table} {joins} two zones or more: name them with commas", table=table, index=index, key=key)
+        raise BadPlan(f"a {table} needs at least two zones, separated by commas", table=table, index=index, key=key)
 
 
 def _check_courier(courier: CourierRoute, known: list[str], index: int) -> None:
@@ -270,12 +267,12 @@ def _check_money(money: SpendingModel, currency: Currency) -> None:
         if not 1 <= amount_minor <= limits.AMOUNT_MINOR_MAX:
             raise BadPlan(f"{key} must be positive, for example {currency.format(1250)[4:]}", table="money", key=key)
     if not 0 < money.sales_per_reader_minute <= 60:
-        message = f"a reader cannot make {money.sales_per_reader_minute:g} sales a minute: write up to 60, as 1.5"
+        message = f"a reader cannot make {money.sales_per_reader_minute:g} sales a minute: write up to 60, like 1.5"
         raise BadPlan(message, table="money", key="sales_per_reader_minute")
 
 
 def _check_thief(thief: ThiefModel) -> None:
     if thief.pace_s < 1:
-        raise BadPlan("a tap takes a second at the least: write a pace of 1s or more", table="thief", key="pace")
+        raise BadPlan("a tap takes at least a second: write a pace of 1s or more", table="thief", key="pace")
     if thief.travel_s < 0:
         raise BadPlan("travel cannot be less than 0s", table="thief", key="travel")

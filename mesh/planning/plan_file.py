@@ -99,10 +99,10 @@ def read_plan(name: str, data: bytes) -> PlanFile:
         text = decode_text(data)
         values = tomllib.loads(text, parse_float=str)
     except UnicodeDecodeError as error:
-        raise BadPlan(f"{name} is not a text in UTF-8: write the plan with a text editor") from error
+        raise BadPlan(f"{name} is not UTF-8 text: write the plan with a text editor") from error
     except tomllib.TOMLDecodeError as error:
         raise BadPlan(
-            f"{name} is not TOML: {error}. Texts need quotes, and each zone begins with [[zone]]; "
+            f"{name} is not TOML: {error}. Strings need quotes, and each zone begins with [[zone]]; "
             f"'tapmesh plan --example' prints a plan that works"
         ) from error
     try:
@@ -134,13 +134,13 @@ class _Table:
     def text(self, key: str, default: str | None = None) -> str:
         value = self._value(key, default)
         if not isinstance(value, str):
-            raise self.error(key, f"{key} must be a text in quotes, and it is {value!r}")
+            raise self.error(key, f"{key} must be a quoted string, not {value!r}")
         return value
 
     def number(self, key: str, default: int | None = None) -> int:
         value = self._value(key, default)
         if type(value) is not int:
-            raise self.error(key, f"{key} must be a whole number, and it is {value!r}: write it like {key} = 12")
+            raise self.error(key, f"{key} must be a whole number, not {value!r}: write it like {key} = 12")
         return value
 
     def rate(self, key: str, default: float) -> float:
@@ -148,24 +148,24 @@ class _Table:
         try:
             return float(value) if isinstance(value, str | int | float) and type(value) is not bool else float("nan")
         except ValueError as error:
-            raise self.error(key, f"{key} must be a number, and it is {value!r}: write it like {key} = 1.5") from error
+            raise self.error(key, f"{key} must be a number, not {value!r}: write it like {key} = 1.5") from error
 
     def amount(self, key: str) -> str:
         value = self._value(key, None)
         if type(value) is int or isinstance(value, str):
             return str(value)
-        raise self.error(key, f"{key} must be an amount, and it is {value!r}: write it like {key} = 12.50")
+        raise self.error(key, f"{key} must be an amount, not {value!r}: write it like {key} = 12.50")
 
     def boolean(self, key: str) -> bool:
         value = self._value(key, False)
         if not isinstance(value, bool):
-            raise self.error(key, f"{key} must be true or false, and it is {value!r}")
+            raise self.error(key, f"{key} must be true or false, not {value!r}")
         return value
 
     def zones(self, key: str) -> tuple[str, ...]:
         value = self._value(key, None)
         if not isinstance(value, list) or not all(isinstance(name, str) for name in value):
-            raise self.error(key, f'{key} must be a list of zones, and it is {value!r}: write {key} = ["main", "gate"]')
+            raise self.error(key, f'{key} must be a list of zones, not {value!r}: write {key} = ["main", "gate"]')
         return tuple(value)
 
     def duration(self, key: str, default: str | None = None) -> float:
@@ -254,21 +254,21 @@ def _round(table: _Table) -> tuple[str, ...]:
 def _bounded_number(table: _Table, key: str, default: int, maximum: int) -> int:
     value = table.number(key, default)
     if not 1 <= value <= maximum:
-        raise table.error(key, f"{key} must be from 1 to {maximum}, and it is {value}")
+        raise table.error(key, f"{key} must be from 1 to {maximum}, not {value}")
     return value
 
 
 def _single_table(values: Mapping[str, Any], name: str) -> Mapping[str, object]:
     value = values.get(name, {})
     if not isinstance(value, dict):
-        raise BadPlan(f"{name} is a table: write [{name}] on a line of its own, and its keys below", key=name)
+        raise BadPlan(f"{name} must be a table: write [{name}] on a line of its own, and its keys below", key=name)
     return value
 
 
 def _table_array(values: Mapping[str, Any], name: str, keys: tuple[str, ...]) -> list[_Table]:
     tables = values.get(name, [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
-        raise BadPlan(f"each {name} is a table of its own: write [[{name}]] before its keys", table=name, key=name)
+        raise BadPlan(f"each {name} must be a separate table: write [[{name}]] before its keys", table=name, key=name)
     return [_Table(table, keys, name, index) for index, table in enumerate(tables)]
 
 

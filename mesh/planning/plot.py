@@ -158,4 +158,4 @@ def _format_tick(seconds: float) -> str:
             value = seconds / unit_s
             digits = max(0, 1 - floor(log10(value)))
             return f"{value:.{min(digits, 1)}f}{unit}"
-    raise AssertionError("the last unit takes everything")
+    raise AssertionError("the last unit has no upper bound")

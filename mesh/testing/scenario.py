@@ -306,7 +306,7 @@ def load_scenario(path: Path) -> Scenario:
     except OSError as error:
         raise BadScenario(f"the scenario {path} cannot be read: {error.strerror}") from error
     if len(data) > SCENARIO_BYTES_MAX:
-        raise BadScenario(f"{path} is longer than a scenario may be ({SCENARIO_BYTES_MAX} bytes)")
+        raise BadScenario(f"{path} exceeds the size limit for scenarios ({SCENARIO_BYTES_MAX} bytes)")
     try:
         return parse_scenario(decode_text(data))
     except UnicodeDecodeError as error:
@@ -320,7 +320,7 @@ def parse_scenario(text: str) -> Scenario:
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise BadScenario(f"this is not TOML: {error}") from error
+        raise BadScenario(f"invalid TOML: {error}") from error
     scenario = _parse_table(Scenario, table, "")
     validate_scenario(scenario)
     return scenario

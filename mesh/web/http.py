@@ -132,7 +132,7 @@ async def _serve_one(
     except (h11.RemoteProtocolError, BadHttp) as error:
         if connection.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
             status = HTTPStatus.BAD_REQUEST if isinstance(error, BadHttp) else error.error_status_hint
-            refusal = refuse(status, f"this cannot be read as a request: {error}")
+            refusal = refuse(status, f"malformed request: {error}")
             await _send_response(stream, connection, refusal, with_body=with_body)
         return False
     await _send_response(stream, connection, response, with_body=with_body)
@@ -184,7 +184,7 @@ async def exchange(
     if not sent.is_set():
         connection.send_failed()
     if not isinstance(result, Response):
-        assert result is not None, "cancellation does not come this far"
+        assert result is not None, "a cancellation would have propagated"
         raise result
     return result
 
@@ -219,11 +219,11 @@ async def _read_response(
         while isinstance(head, h11.InformationalResponse):
             head = await _next_event(stream, connection)
         if not isinstance(head, h11.Response):
-            raise BadHttp("it broke off before it answered")
+            raise BadHttp("the connection closed without a response")
         body = await _read_body(stream, connection, head, body_bytes_max, idle_scope)
     except h11.RemoteProtocolError as error:
         _, is_closed = connection.trailing_data
-        raise BadHttp("it broke off" if is_closed else f"its answer is not HTTP: {error}") from error
+        raise BadHttp("the connection closed early" if is_closed else f"invalid HTTP response: {error}") from error
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
     busy_s = _parse_server_timing(headers.get("server-timing", ""))
     return Response(head.status_code, headers.get("content-type", ""), body, busy_s=busy_s, headers=headers)
@@ -259,7 +259,7 @@ async def _read_body(
     """Read the whole body, extending the timeout whenever data arrives."""
     for name, value in head.headers:
         if name == b"content-length" and int(value) > body_bytes_max:
-            raise TooLarge(f"a body of {int(value)} bytes where at most {body_bytes_max} are allowed")
+            raise TooLarge(f"a body of {int(value)} bytes exceeds the limit of {body_bytes_max}")
     body = bytearray()
     while True:
         match await _next_event(stream, connection, _RECEIVE_BYTES):
@@ -267,11 +267,11 @@ async def _read_body(
                 _extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
                 body += data
                 if len(body) > body_bytes_max:
-                    raise TooLarge(f"a body of more than the {body_bytes_max} bytes that are allowed")
+                    raise TooLarge(f"the body exceeds the limit of {body_bytes_max} bytes")
             case h11.EndOfMessage():
                 return bytes(body)
             case _:
-                raise BadHttp("the body was broken off")
+                raise BadHttp("the body is truncated")
 
 
 async def _send_response(

@@ -105,7 +105,7 @@ def _run(
     jobs: int | None,
 ) -> SimReport:
     if seeds is not None and seed is not None:
-        raise BadSimOptions("--seed is for one seed and --seeds for many: leave one of them out")
+        raise BadSimOptions("--seed and --seeds cannot be combined")
     if trace is not None and (seeds is not None or shrinks):
         raise BadSimOptions("--trace records a single run and cannot be combined with --seeds or --shrink")
     started = time.monotonic()
@@ -203,7 +203,7 @@ def _open_trace(path: Path | None) -> Iterator[Callable[[str], None] | None]:
     try:
         file = path.open("w", encoding="utf-8")
     except OSError as error:
-        raise BadSimOptions(f"the trace cannot be written to {path}: {error.strerror}") from error
+        raise BadSimOptions(f"cannot write the trace to {path}: {error.strerror}") from error
     with file:
         yield lambda line: print(line, file=file)
 

@@ -141,7 +141,7 @@ def load(changes: Sequence[bytes]) -> Document:
     document = _guarded(lambda: Document.load(b"".join(changes)))
     applied = _guarded(lambda: [change.raw_bytes for change in document.get_changes([])])
     if len(applied) != len(changes):
-        raise UnreadableChange("Automerge left a change out")
+        raise UnreadableChange("Automerge dropped a change")
     # Automerge rebuilds changes from its operations. If the bytes differ, it has misread a malformed change, and may
     # report wrong values or panic at the next edit.
     if set(applied) != set(changes):
@@ -158,11 +158,11 @@ def read_fields(document: Document) -> ConfigFields:
             continue
         if not field.is_valid(value):
             problem = "missing or invalid" if field.required else "invalid"
-            raise BadConfig(f"the venue document's field {key!r} is {problem}: a manager must correct it")
+            raise BadConfig(f"venue configuration field {key!r} is {problem}: a manager must correct it")
         values[key] = value
     zones = _guarded(lambda: _read_zones(document))
     if not 1 <= len(zones) <= ZONES_MAX:
-        raise BadConfig("the venue document's zones are missing or invalid: a manager must correct them")
+        raise BadConfig("the venue configuration's zones are missing or invalid: a manager must correct them")
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
     return ConfigFields(zones=zones, limits=limits, **values)
@@ -177,7 +177,7 @@ def make_change(changes: Sequence[bytes], actor: bytes, edit: ConfigEdit) -> byt
         edit: The fields to change.
     """
     if len(actor) != ACTOR_BYTES:
-        raise BadEdit("the actor of a change is the 16-byte id of the log it goes into")
+        raise BadEdit("the actor of a change must be the 16-byte id of its log")
     _check_zones(edit.zones_added)
     check_limits(edit.limits)
     document = load(changes) if changes else Document()
@@ -211,10 +211,10 @@ def check_fields(fields: ConfigFields) -> None:
     """Raise :class:`BadEdit` if a required field, a limit, the MAC key or a zone name is invalid."""
     for key, field in _FIELDS.items():
         if field.required and not field.is_valid(getattr(fields, key)):
-            raise BadEdit(f"the venue document's field {key!r} cannot be {getattr(fields, key)!r}")
+            raise BadEdit(f"venue configuration field {key!r} cannot be {getattr(fields, key)!r}")
     check_limits(fields.limits)
     if fields.card_mac_key is not None and not is_bytes_of(fields.card_mac_key, CARD_MAC_KEY_BYTES):
-        raise BadEdit(f"the venue document's field 'card_mac_key' has {CARD_MAC_KEY_BYTES} bytes")
+        raise BadEdit(f"venue configuration field 'card_mac_key' must have {CARD_MAC_KEY_BYTES} bytes")
     _check_zones(fields.zones)
 
 
@@ -223,13 +223,13 @@ def check_limits(limits: ConfiguredLimits) -> None:
     for key, (minimum, maximum) in BOUNDS.items():
         value = getattr(limits, key)
         if value is not None and not minimum <= value <= maximum:
-            raise BadEdit(f"the venue document's field {key!r} goes from {minimum} to {maximum}, not {value}")
+            raise BadEdit(f"venue configuration field {key!r} must be from {minimum} to {maximum}, not {value}")
 
 
 def _check_zones(zones: tuple[str, ...]) -> None:
     for zone in zones:
         if not is_zone_name(zone):
-            raise BadEdit(f"{zone!r} cannot be a zone: it has 1 to {ZONE_CHARS_MAX} printable characters")
+            raise BadEdit(f"invalid zone name {zone!r}: it must have 1 to {ZONE_CHARS_MAX} printable characters")
 
 
 def is_zone_name(zone: object) -> bool:
@@ -244,7 +244,7 @@ def _read_scalar(document: Document, key: str) -> object:
     if item is None or not isinstance(item[0], tuple):
         return None
     kind, value = item[0]
-    # The bindings take bytes and give back a list of integers.
+    # The bindings accept bytes but return a list of integers.
     return bytes(value) if kind == ScalarType.Bytes and isinstance(value, list | bytes) else value
 
 

@@ -186,9 +186,9 @@ def _parse_authorised_change(log_id: bytes, roles: Collection[Role], body: bytes
         raise NotAManager("its author is not a manager")
     change = parse_change(body)
     if change.actor != log_id:
-        raise WrongActor("its actor id is not the id of the log it is in")
+        raise WrongActor("its actor id does not match the id of its log")
     if change.seq < 1 or change.start_op < 1:
-        raise BadChange("changes and operations are counted from one")
+        raise BadChange("change and operation numbers must start at 1")
     return change
 
 
@@ -198,7 +198,7 @@ def _evaluate(changes: dict[bytes, Change], cut_off: set[bytes], trust: TrustVie
     while True:
         closure = causal_closure(changes, unreadable, cut_off, trust.author)
         if not closure.order:
-            return _State(closure, None, "no venue document has arrived here yet")
+            return _State(closure, None, "no venue configuration has been received yet")
         encoded = [change.raw for change in closure.order]
         try:
             fields = read_fields(load(encoded))

@@ -42,7 +42,7 @@ class DaySales:
 
     day: BusinessDay
     signed: ClosingTotals | None
-    """None while the day is not over."""
+    """None until the day is closed."""
     sales: tuple[tuple[int, SaleBody], ...]
     """(Unix time in milliseconds, sale) pairs."""
 
@@ -74,7 +74,7 @@ class SalesGroup:
     kind: str
     product: str
     rate: int
-    """Hundredths of a percent of VAT; -1: none stated."""
+    """The VAT rate in hundredths of a percent, or -1 if none is stated."""
     tender: PaymentMethod
 
 

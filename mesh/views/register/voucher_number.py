@@ -73,8 +73,8 @@ def _value_digits(value_minor: int) -> str:
         mantissa, zeros = mantissa // 10, zeros + 1
     if not 0 < mantissa <= _MANTISSA_MAX:
         raise BadVoucherValue(
-            "no voucher can be worth that: the value must be positive, with at most three digits before the zeros at "
-            "its end, like 12.50 or 120.00. No voucher was made"
+            "invalid voucher value: it must be positive, with at most three significant digits, "
+            "like 12.50 or 120.00. No voucher was made"
         )
     return f"{mantissa:03}{zeros}"
 

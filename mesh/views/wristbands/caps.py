@@ -98,10 +98,10 @@ class CapViolation:
 
 
 _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
-    TillCap.TOP_UP: "put {signed} on a wristband in one tap, and a till may put {cap}",
-    TillCap.PAYOUT: "paid out {signed} in one tap, and a till may pay out {cap}",
-    TillCap.TILL_TOP_UPS: "put {signed} on wristbands in period {period}, and one till may put {cap}",
-    TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, and one till may pay out {cap}",
+    TillCap.TOP_UP: "topped up {signed} in one tap, above the cap of {cap}",
+    TillCap.PAYOUT: "paid out {signed} in one tap, above the cap of {cap}",
+    TillCap.TILL_TOP_UPS: "topped up {signed} in period {period}, above the cap of {cap}",
+    TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, above the cap of {cap}",
 }
 
 
@@ -112,7 +112,7 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
     return (
         f"look at {name}: it {violation}. Count its cash box. "
-        f"If it is not where it should be, or in wrong hands: tapmesh venue revoke '{name}'"
+        f"If the till is missing or stolen: tapmesh venue revoke '{name}'"
     )
 
 

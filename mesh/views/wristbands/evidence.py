@@ -112,7 +112,7 @@ def verify_proof(data: bytes, root: VenueRoot) -> DoubleSpendProof:
         raise InvalidProof("the proof contains the same tap twice")
     ids = [signed.entry.id for signed in taps]
     if ids != sorted(ids):
-        raise InvalidProof("the taps are not in order of their ids")
+        raise InvalidProof("the taps must be ordered by id")
     return DoubleSpendProof(data, first.card, first.fact.consumed, taps)
 
 

@@ -101,7 +101,7 @@ def test_every_field_of_the_envelope_is_read() -> None:
 def test_change_numbered_from_zero_is_permanently_refused(seq: int, start_op: int) -> None:
     view = VenueConfigView()
     view.fold(ACTOR, 3, b"id", frozenset({Role.MANAGER}), framed(content(seq=number(seq), start_op=number(start_op))))
-    assert view.refused() == (RefusedChange(b"id", ACTOR, 3, "changes and operations are counted from one"),)
+    assert view.refused() == (RefusedChange(b"id", ACTOR, 3, "change and operation numbers must start at 1"),)
     assert view.stranded() == ()
     later = VenueConfigView()
     later.fold(ACTOR, 3, b"id", frozenset({Role.MANAGER}), framed(content(seq=number(2))))

@@ -214,7 +214,7 @@ def test_plot_file_is_self_contained(example: str, tmp_path: Path) -> None:
         (("--zone", "a=3", "--velocity", "9"), "write 12/10m"),
         (("--zone", "a=3", "--velocity", "9/2h"), "velocity window s must be from 1 to 3600"),
         (("--zone", "a=3", "--ceiling", "much"), "'much' is not an amount of EUR"),
-        (("--zone", "a=3", "--pace", "0s"), "a tap takes a second at the least"),
+        (("--zone", "a=3", "--pace", "0s"), "a tap takes at least a second"),
     ],
 )
 def test_invalid_options_are_explained(arguments: tuple[str, ...], said: str) -> None:

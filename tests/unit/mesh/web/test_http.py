@@ -57,5 +57,5 @@ async def test_server_crash_is_reported_as_a_disconnect() -> None:
     gateway, service = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.aclose)
-        with pytest.raises(BadHttp, match=r"^it broke off"):
+        with pytest.raises(BadHttp, match=r"^the connection closed"):
             await _ask(gateway)

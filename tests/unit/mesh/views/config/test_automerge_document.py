@@ -119,7 +119,7 @@ def test_invalid_values_are_rejected_on_reading_and_on_creation(key: str, kind: 
     for check in (check_fields, lambda fields: make_initial_change(LOG_A, fields)):
         with pytest.raises(BadEdit) as refused:
             check(replace(FIELDS, **changed))
-        assert str(refused.value) == f"the venue document's field {key!r} cannot be {value!r}"
+        assert str(refused.value) == f"venue configuration field {key!r} cannot be {value!r}"
 
 
 @pytest.mark.parametrize("key", ["name", "currency", "exponent", "per_tap_cap_minor", "event", "card_id_key"])
@@ -216,7 +216,7 @@ def test_changes_are_loaded_all_of_them_or_not_at_all() -> None:
     orphan = make_change([FIRST, cap], LOG_B, ConfigEdit(name="Lakeside"))
     with pytest.raises(UnreadableChange, match="cannot apply a change: "):
         load([FIRST, orphan])
-    with pytest.raises(UnreadableChange, match="left a change out"):
+    with pytest.raises(UnreadableChange, match="dropped a change"):
         load([FIRST, cap, cap])
     with pytest.raises(UnreadableChange, match="cannot apply a change: "):
         load([FIRST, b"garbage that is no chunk"])
@@ -300,9 +300,7 @@ def refused(edit: ConfigEdit, actor: bytes = LOG_B, changes: tuple[bytes, ...] =
 
 @pytest.mark.parametrize("actor", [b"", b"B" * 15, b"B" * 17])
 def test_the_actor_of_a_change_is_the_id_of_its_log(actor: bytes) -> None:
-    assert (
-        refused(ConfigEdit(name="Lakeside"), actor) == "the actor of a change is the 16-byte id of the log it goes into"
-    )
+    assert refused(ConfigEdit(name="Lakeside"), actor) == "the actor of a change must be the 16-byte id of its log"
 
 
 def test_edit_that_changes_nothing_is_not_made() -> None:
@@ -311,21 +309,21 @@ def test_edit_that_changes_nothing_is_not_made() -> None:
 
 def test_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> None:
     assert refused(ConfigEdit(per_tap_cap_minor=0)) == (
-        "the edit was not made: the venue document's field 'per_tap_cap_minor' is missing or invalid: "
+        "the edit was not made: venue configuration field 'per_tap_cap_minor' is missing or invalid: "
         "a manager must correct it"
     )
     assert refused(ConfigEdit(zones_removed=("north", "south"))).startswith(
-        "the edit was not made: the venue document's zones"
+        "the edit was not made: the venue configuration's zones"
     )
     assert refused(ConfigEdit(name="Riverside"), changes=()).startswith(
-        "the edit was not made: the venue document's field"
+        "the edit was not made: venue configuration field"
     )
 
 
 @pytest.mark.parametrize("zones", [("bad\n",), ("good", ""), ("", "good")])
 def test_error_names_the_invalid_zone(zones: tuple[str, ...]) -> None:
     bad = next(zone for zone in zones if not is_zone_name(zone))
-    said = f"{bad!r} cannot be a zone: it has 1 to 32 printable characters"
+    said = f"invalid zone name {bad!r}: it must have 1 to 32 printable characters"
     assert refused(ConfigEdit(zones_added=zones)) == said
     with pytest.raises(BadEdit) as error:
         check_fields(replace(FIELDS, zones=zones))
@@ -339,7 +337,7 @@ def test_edit_larger_than_an_entry_is_to_be_made_in_several() -> None:
     assert refused(ConfigEdit(card_id_key=bytes(spare + 1))) == said
     assert refused(ConfigEdit(card_id_key=bytes(spare))).startswith("the edit was not made")
     zones = tuple(f"{number:04}" for number in range(2048))
-    assert refused(ConfigEdit(zones_added=zones)).startswith("the edit was not made: the venue document's zones")
+    assert refused(ConfigEdit(zones_added=zones)).startswith("the edit was not made: the venue configuration's zones")
 
 
 def test_key_for_small_chips_may_be_missing_and_has_sixteen_bytes() -> None:
@@ -348,5 +346,5 @@ def test_key_for_small_chips_may_be_missing_and_has_sixteen_bytes() -> None:
     for kind, value in ((ScalarType.Bytes, bytes(15)), (ScalarType.Str, "k" * 16)):
         with pytest.raises(BadConfig, match="card_mac_key"):
             fields_after(put("card_mac_key", kind, value))
-    with pytest.raises(BadEdit, match="has 16 bytes"):
+    with pytest.raises(BadEdit, match="must have 16 bytes"):
         check_fields(replace(FIELDS, card_mac_key=bytes(17)))

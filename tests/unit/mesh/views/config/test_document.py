@@ -114,7 +114,7 @@ def test_envelope_agrees_with_the_library_that_wrote_it() -> None:
 def test_without_any_entry_there_is_no_document_and_it_says_so() -> None:
     view = VenueConfigView()
     assert view.document() is None
-    assert view.problem() == "no venue document has arrived here yet"
+    assert view.problem() == "no venue configuration has been received yet"
 
 
 def test_two_managers_who_add_zones_at_once_both_succeed() -> None:
@@ -378,7 +378,7 @@ def test_caps_are_the_default_ones_until_a_manager_states_them() -> None:
 
 
 def test_limit_that_is_invalid_is_refused_before_it_is_signed() -> None:
-    with pytest.raises(BadEdit, match="'period' goes from 0 to 63, not 64"):
+    with pytest.raises(BadEdit, match="'period' must be from 0 to 63, not 64"):
         document_after(ConfigEdit(limits=ConfiguredLimits(period=64)))
 
 
@@ -419,12 +419,12 @@ def test_refused_entries_are_shown_in_full_by_entry_id() -> None:
     view.fold(LOG_A, 6, b"id 1", MANAGER, CAP)
     view.fold(LOG_B, 7, b"id 2", frozenset(Role) - MANAGER, CAP)
     assert view.refused() == (
-        RefusedChange(b"id 1", LOG_A, 6, "its actor id is not the id of the log it is in"),
+        RefusedChange(b"id 1", LOG_A, 6, "its actor id does not match the id of its log"),
         RefusedChange(b"id 2", LOG_B, 7, "its author is not a manager"),
         RefusedChange(b"id 3", LOG_A, 5, "not an uncompressed Automerge change"),
     )
     assert view.stranded() == () and view.changes() == ()
-    assert view.problem() == "no venue document has arrived here yet"
+    assert view.problem() == "no venue configuration has been received yet"
 
 
 def test_stranded_entries_are_shown_in_full_by_entry_id_with_what_they_lack() -> None:

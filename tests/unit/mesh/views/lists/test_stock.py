@@ -168,7 +168,7 @@ def test_receipts_from_before_a_restart_that_have_not_come_are_told_and_then_sta
     bar.sell({1: 1})
     ledger.accept(offered(bar.logs[1:]))
     assert ledger.bars_behind() == ["Bar A"]
-    assert "Bar A wrote before its last start has not come" in next(stock_lines(ledger.stock(), ["Bar A"]))
+    assert "Bar A wrote before its last start have not arrived" in next(stock_lines(ledger.stock(), ["Bar A"]))
     assert [shelf.oversold for shelf in ledger.stock()] == [[]]
     ledger.accept(offered(bar.logs[:1]))
     assert ledger.bars_behind() == []
@@ -271,4 +271,4 @@ def test_verify_finds_a_stock_that_is_not_what_the_entries_say(tmp_path: Path) -
     assert audit(tmp_path, VENUE.root).differences == ()
     with closing(apsw.Connection(str(path))) as database:
         database.execute("UPDATE taken SET quantity = 1")
-    assert audit(tmp_path, VENUE.root).differences == ("stock: what the bars sold is not what their entries say",)
+    assert audit(tmp_path, VENUE.root).differences == ("stock: the recorded sales do not match the entries",)

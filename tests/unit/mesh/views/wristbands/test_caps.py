@@ -128,6 +128,6 @@ def test_violation_message_recommends_an_action() -> None:
     topped_up(log, 1, 1_000_000)
     (one, _) = folded(log).beyond(CAPS, 0)
     assert describe_cap_violation(one, Currency("EUR", 2)) == (
-        "look at Till 3: it put EUR 10000.00 on a wristband in one tap, and a till may put EUR 1.00. Count its cash "
-        "box. If it is not where it should be, or in wrong hands: tapmesh venue revoke 'Till 3'"
+        "look at Till 3: it topped up EUR 10000.00 in one tap, above the cap of EUR 1.00. Count its cash "
+        "box. If the till is missing or stolen: tapmesh venue revoke 'Till 3'"
     )
