@@ -27,7 +27,13 @@ def bench() -> None:
 @click.option("--readers", default=None, type=click.IntRange(min=1), help="Number of readers  [default: one per log]")
 @click.option("--cards", default=None, type=click.IntRange(min=10), help="Wristbands  [default: 2 in 5 entries]")
 @click.option("--clones", default=100, show_default=True, type=click.IntRange(min=0), help="Wristbands spent twice.")
-@click.option("--rounds", default=5, show_default=True, type=click.IntRange(min=1), help="The median is reported.")
+@click.option(
+    "--rounds",
+    default=5,
+    show_default=True,
+    type=click.IntRange(min=1),
+    help="Number of rounds; the median is reported.",
+)
 @click.option("--seed", default=1, show_default=True, help="Random seed for the workload.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def sync(

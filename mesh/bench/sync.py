@@ -40,7 +40,7 @@ class SyncRound:
 def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[str], None]) -> dict[str, Any]:
     """Run the benchmark and return its JSON result. Raise `LocalError` if the replicated data is wrong."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
-        report(f"signing {size.entries} entries of {size.logs} logs over {size.cards} cards")
+        report(f"signing {size.entries} entries of {size.logs} logs over {size.cards} wristbands")
         benchmark = SyncBenchmark(Path(scratch), size, seed)
         results = []
         for number in range(rounds):

@@ -56,7 +56,7 @@ class TapWorkload:
 def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
     """Run the benchmark and return its JSON result."""
     if workload.disk is not BenchDisk.HERE and not MEMORY.is_dir():
-        raise LocalError(f"this machine has no {MEMORY}, so its disk cannot be left out: measure with --disk here")
+        raise LocalError(f"cannot benchmark in memory, because {MEMORY} does not exist: use --disk here")
     parent_directory = None if workload.disk is BenchDisk.HERE else MEMORY
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=parent_directory) as scratch:
         report(f"signing {workload.stored + workload.arriving} entries")
@@ -67,7 +67,7 @@ def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[st
             base, _scale(workload.stored), workload.seed, partial(_card_id, workload.chip)
         ).wristbands
         if len(wristbands) < workload.taps:
-            raise LocalError(f"each wristband is used once, and there are {len(wristbands)}: ask for more --held")
+            raise LocalError(f"each tap needs its own wristband, but there are only {len(wristbands)}: increase --held")
         venue.fill(sender, _scale(workload.arriving), workload.seed + 1)
         with _serving(sender) as port:
             return _summarise(workload, list(_run_readers(venue, port, wristbands, workload, report)))

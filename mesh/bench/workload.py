@@ -197,7 +197,7 @@ def _write_taps(
     wristbands = [_issue_wristband(card_id(serial), rng.choice(writers)) for serial in serials]
     remaining = size.entries - len(writers) - size.cards - 2 * size.clones
     if remaining < 0:
-        raise ValueError("more cards and clones than entries")
+        raise ValueError("the number of wristbands and clones exceeds the number of entries")
     written = 0
 
     def tap(wristband: _WristbandState, writer: _Writer, operation: Operation, amount: int) -> _WristbandState:

@@ -25,7 +25,7 @@ def completion(context: click.Context, shell: str) -> None:
       fish   tapmesh completion fish > ~/.config/fish/completions/tapmesh.fish
     """
     completer_class = get_completion_class(shell)
-    assert completer_class is not None, "click knows the three shells that are offered"
+    assert completer_class is not None, "click supports every shell in the list of choices"
     completer = completer_class(context.find_root().command, {}, "tapmesh", _VARIABLE)
     # Avoid `source()`, which runs bash to check its version and warns if bash is missing.
     echo(completer.source_template % completer.source_vars())

@@ -74,7 +74,7 @@ def _load_checks(examined: ExaminedDevice, *, no_network: bool) -> Iterator[Doct
             yield point.load()
         except _LOAD_ERRORS as error:
             text, name = f"its check cannot be loaded ({type(error).__name__}: {error})", point.name
-            yield lambda examined: [Diagnosis(name, Severity.BAD, text, "install the program again")]  # noqa: B023
+            yield lambda examined: [Diagnosis(name, Severity.BAD, text, "reinstall tapmesh")]  # noqa: B023
     if not no_network and not examined.has_role(Role.SETTLEMENT):
         yield network.check_network
 

@@ -93,7 +93,7 @@ def _print_result(
         return
     show(clones, stolen, currency, Console(highlight=False))
     if plot is not None:
-        echo(f"The plot is in {plot}.")
+        echo(f"Plot written to {plot}.")
 
 
 def _load_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
@@ -152,9 +152,9 @@ def _build_clone_threat(
     if effective_cap is None:
         example_loss = plan.currency.format(threat.exposure_minor(plan.readers))
         raise BadPlan(
-            "No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap "
-            f"{EXAMPLE_CAP} {threat.wristbands} copied wristbands could cost up to {example_loss}. --venue takes the "
-            "limits of an event"
+            "Without limits, a cloned wristband can spend any amount. Set the per-tap cap: with --per-tap-cap "
+            f"{EXAMPLE_CAP}, {threat.wristbands} cloned wristbands could cost up to {example_loss}. Use --venue to "
+            "apply an event's limits"
         )
     return threat
 
@@ -185,4 +185,4 @@ def _validate_bounds(configured: ConfiguredLimits, clones: CloneAssumptions) -> 
                 f"{key.removesuffix('_minor').replace('_', ' ')} must be from {minimum} to {maximum}, not {value}"
             )
     if not 1 <= clones.wristbands <= WRISTBANDS_MAX:
-        raise BadPlan(f"from 1 to {WRISTBANDS_MAX} wristbands can be copied, not {clones.wristbands}")
+        raise BadPlan(f"the number of cloned wristbands must be from 1 to {WRISTBANDS_MAX}, not {clones.wristbands}")

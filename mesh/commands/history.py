@@ -106,7 +106,7 @@ def _gap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], history: Lost
 
 def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
     if witnessed.gap.spent_minor is None or witnessed.gap.credited_minor is None:
-        return "UNKNOWN AMOUNT, its records do not lie on one line"
+        return "UNKNOWN AMOUNT, the records do not form a single chain"
     parts = [("spent", witnessed.gap.spent_minor), ("credited", witnessed.gap.credited_minor)]
     return ", ".join(f"{what} {money(minor)}" for what, minor in parts if minor) or money(0)
 
@@ -115,7 +115,7 @@ def _unproven_text(records: Sequence[UnverifiedRecord], money: Callable[[int], s
     claimed = [record.said for record in records if record.said is not None]
     spent = sum(gap.spent_minor or 0 for gap in claimed)
     tail = f". {len(claimed)} of them are from chips without signatures, and say {money(spent)} was spent"
-    return f"{len(records)} records; they count nothing{tail if claimed else ''}"
+    return f"{len(records)} records; excluded from the totals{tail if claimed else ''}"
 
 
 def _total_text(witnessed_gaps: Sequence[WitnessedGap], money: Callable[[int], str]) -> str:
@@ -130,17 +130,20 @@ def _total_text(witnessed_gaps: Sequence[WitnessedGap], money: Callable[[int], s
 def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> list[str]:
     missing = sum(log.missing for log in recovery.logs)
     lines = [
-        f"Entries known to be missing: {missing}" + (". What wristbands show may be among them." if missing else "")
+        f"Entries known to be missing: {missing}"
+        + (". They may include the taps recovered from wristbands." if missing else "")
     ]
     if recovery.revoked and (recovery.shown or recovery.together):
-        lines.append("It is revoked: a seal may also be from whoever has its disk. Ask the bar before booking these.")
+        lines.append(
+            "The device is revoked: anyone with its disk could forge these records. Ask the bar before posting them."
+        )
     if recovery.shown or recovery.together:
-        lines.append("Accounts and the settlement's books count signed entries only: not what wristbands alone show.")
+        lines.append("Balances and the ledger include only signed entries, not taps recovered from wristbands alone.")
     if recovery.unseen_sales_minor_max is None:
-        bound = "Nothing bounds its amount: the device could raise balances"
+        bound = "Their amount is unbounded, because the device could raise balances"
     else:
         bound = f"Sales at most {money(recovery.unseen_sales_minor_max)}: the last known balance of all wristbands"
-    lines.append(f"What nobody received, of wristbands not used since, CANNOT BE KNOWN. {bound}.")
+    lines.append(f"Unreplicated taps of wristbands that were not used again CANNOT BE KNOWN. {bound}.")
     return lines
 
 

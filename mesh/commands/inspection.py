@@ -57,8 +57,8 @@ def resolve_device_directory(argument: Path | None, option: Path | None) -> Path
         ) from error
     if not exists:
         raise NoDirectory(
-            f"there is no directory {directory}, and nothing was changed. Pass the directory that the device runs "
-            "with, as in 'tapmesh reader run --dir'"
+            f"directory {directory} does not exist; nothing was changed. Pass the device directory, as in 'tapmesh "
+            "reader run --dir'"
         )
     return directory
 

@@ -136,7 +136,7 @@ def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Ite
         if enrolled.zone != listed.zone and listed.zone is not None:
             toml = json.dumps(listed.zone, ensure_ascii=False)
             yield f"{differs}: it joined for {_format_zone(enrolled)}, the list says {_format_zone(listed)}."
-            yield f"  Nothing was changed. Write zone = {toml} into its device.toml, and start it again."
+            yield f"  Nothing was changed. Set zone = {toml} in its device.toml and restart it."
 
 
 def _format_zone(assignment: DeviceAssignment) -> str:
@@ -151,7 +151,7 @@ def _format_invitation(invitation: InvitationResult) -> str:
     if invitation.code is not None:
         return f"{invitation.code}  {_format_device(invitation.place)}"
     has_joined = invitation.standing is JoinCodeStatus.JOINED
-    reason = "is enrolled already" if has_joined else "has a code already (--new-codes replaces it)"
+    reason = "is already enrolled" if has_joined else "already has a code (--new-codes replaces it)"
     return f"{'-':<29}  {invitation.place.name} {reason}"
 
 

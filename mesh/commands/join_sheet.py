@@ -31,7 +31,7 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
         f"<title>Join codes: {escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
         f"<p>Venue fingerprint {escape(fingerprint)}. Each code is good for one device, once. On the device: "
-        f"<b>tapmesh join CODE</b>. Keep this page like a bunch of keys, and burn it when all have joined.</p>\n"
+        f"<b>tapmesh join CODE</b>. Keep this page secret, and destroy it once all devices have joined.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 

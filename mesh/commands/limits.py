@@ -82,7 +82,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
     """
     with exit_on_error():
         if venue is None and not suggests:
-            raise NoVenue("give --venue with the event's directory, or --suggest; nothing was changed")
+            raise NoVenue("pass --venue with the event's directory, or --suggest; nothing was changed")
         config = None if venue is None else read_config(venue)
         if suggests:
             _print_suggestion(config.currency if config else currency_of(currency), venue, options)
@@ -132,7 +132,7 @@ def _parse_changes(config: VenueConfig, options: dict[str, Any], *, next_period:
     if next_period:
         period = config.limits.period + 1
         if period > ALLOWANCE_PERIOD_MAX:
-            raise NoMorePeriods(f"this is period {config.limits.period}, the last there is; nothing was changed")
+            raise NoMorePeriods(f"period {config.limits.period} is the last possible period; nothing was changed")
         changes = replace(changes, period=period)
     return changes
 

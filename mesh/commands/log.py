@@ -115,7 +115,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
             echo(json.dumps(_verdict_fields(report)))
         _raise_for_findings(report)
     if not as_json:
-        echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and link holds")
+        echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and link is valid")
 
 
 def _raise_if_damaged(inspector: StoreInspector) -> None:

@@ -33,7 +33,7 @@ async def _handle_commands(program: Program) -> None:
             case ["quit"]:
                 return
             case _:
-                program.emit("unknown", f"unknown command {line!r}; there are: status, quit", command=line)
+                program.emit("unknown", f"unknown command {line!r}; available commands: status, quit", command=line)
 
 
 def emit_status(program: Program) -> None:

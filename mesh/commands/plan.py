@@ -91,7 +91,7 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
             return
         show(analysis, Console(highlight=False))
         if plot is not None:
-            echo(f"The plot is in {plot}.")
+            echo(f"Plot written to {plot}.")
 
 
 def _load_plan(path: Path | None, options: dict[str, Any]) -> tuple[PlanDraft, VenuePlan]:

@@ -188,7 +188,7 @@ def print_registry_update(recovery: RegistryRecovery) -> None:
     """Print the devices and revocations recovered from the mesh, if any, to standard error."""
     lines = []
     if recovery.devices:
-        lines.append(f"Learned from the mesh: {len(recovery.devices)} devices that this office did not remember.")
+        lines.append(f"Learned from the mesh: {len(recovery.devices)} devices missing from this office's registry.")
         lines += [f"  {describe_device(certificate)}" for certificate in recovery.devices]
     if recovery.revoked:
         lines.append(f"Learned from the mesh: {len(recovery.revoked)} revocations.")
@@ -199,7 +199,7 @@ def print_registry_update(recovery: RegistryRecovery) -> None:
         lines.append("This office was restored from a backup and has caught up with the devices that it reached.")
         lines.append("  If a newer device has not synced with any of them, connect it and publish again.")
     if recovery.voided_codes:
-        lines.append(f"Void now: the codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
+        lines.append(f"Voided the codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
         lines.append("  so unknown devices may have used them. 'venue enrol --from' issues new ones.")
     for line in lines:
         click.echo(line, err=True)

@@ -80,7 +80,7 @@ def report(
             days = ((journal.register.name, daily) for journal in logs.journals for daily in journal.days)
             write_new_file(to_csv, _encode_csv(spreadsheet_rows(days, logs.product_name, _format_hour, logs.currency)))
             if not as_json:
-                echo(f"Written for a spreadsheet: {to_csv}")
+                echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)
 
 
@@ -99,7 +99,7 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
             else "Keep its directory, and compare its printed report with this one"
         )
         raise ZReportMismatch(
-            f"{names}: the sales that are here are not what the register signed at its close. {advice}"
+            f"{names}: the stored sales do not match the totals that the register signed at closing. {advice}"
         )
 
 
@@ -112,7 +112,7 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
     if journal.missing:
         yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
     if journal.invalid:
-        yield f"{journal.invalid} entries of it do not count: its log forked, it was revoked, or they break a rule."
+        yield f"{journal.invalid} of its entries are invalid: its log forked, it was revoked, or they break a rule."
     if not journal.days:
         yield "nothing was sold yet"
         return
@@ -122,7 +122,7 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
     else:
         selected = next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
         if selected is None:
-            raise NoSuchZReport(f"{journal.register.name} signed no Z {number} that is known here")
+            raise NoSuchZReport(f"{journal.register.name} has no report Z {number} stored on this device")
         yield from z_report.z_report_lines(selected.day, _heading(journal, logs), currency)
     if selected is not None:
         yield ""

@@ -118,8 +118,8 @@ def retire_command(name: str, venue: Path) -> None:
         sync_registry(venue)
         certificate, is_new = retire(venue, name)
     echo(
-        f"{'Retired' if is_new else 'Was retired already'}: {describe_device(certificate)}. Its name is free, its "
-        "code void."
+        f"{'Retired' if is_new else 'Already retired'}: {describe_device(certificate)}. Its name can be reused; its "
+        "join code is void."
     )
     echo(f"Next: tapmesh venue enrol --from readers.csv --venue {venue}, with {certificate.name!r} still on the list.")
     echo(f"If the old device reappears, revoke it by fingerprint: tapmesh venue revoke '{certificate.fingerprint}'.")
@@ -158,7 +158,7 @@ def _print_revocation(result: RevocationResult, money: Callable[[int], str]) -> 
     statement = result.statement
     if not result.is_new:
         change = "Nothing was changed" if result.rotated is None else "The bundle key still had to be rotated"
-        echo(f"{describe_device(result.device)} was revoked already, by statement {statement.number}. {change}.")
+        echo(f"{describe_device(result.device)} was already revoked, by statement {statement.number}. {change}.")
         if result.rotated is not None:
             _print_rotation(result.rotated)
         return
@@ -167,7 +167,7 @@ def _print_revocation(result: RevocationResult, money: Callable[[int], str]) -> 
         echo(f"  counts: log {log_id.hex()} up to entry {position.seq} ({position.id.hex()[:16]})")
     if not statement.cut:
         echo("  nothing of it counts. If the office simply has not received its entries yet, sync the manager's")
-        echo(f"  device with the others; then 'tapmesh venue revoke {result.device.name!r} --cut held' counts them.")
+        echo(f"  device with the others; then 'tapmesh venue revoke {result.device.name!r} --cut held' accepts them.")
     if result.left_out:
         echo(f"  {result.left_out} logs did not fit into the cutoff: none of their entries are valid.")
     for text, transactions in (("no longer count", result.invalidated), ("count again", result.reinstated)):

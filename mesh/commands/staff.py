@@ -42,7 +42,7 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
         roster, pins = trio.run(record_staff, venue, read_staff(data))
         for name, pin in pins.items():
             echo(f"{pin:>8}  {name}")
-        echo(f"{len(roster.cashiers)} people can sign in; {len(pins)} PINs are new, and shown this once.")
+        echo(f"{len(roster.cashiers)} people can sign in; {len(pins)} PINs are new and are shown only once.")
         if_unreached = "No bar was reached, so none has the new list yet"
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 

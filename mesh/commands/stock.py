@@ -59,7 +59,7 @@ def deliver(
         echo(f"Recorded {lines}, for {', '.join(bars)}.")
         if unknown := [bar for bar in bars if bar not in current.bars]:
             echo(f"No bar has this name yet; a device enrolled under it gets that stock: {', '.join(unknown)}.")
-        if_unreached = "No device was reached, so the settlement service does not count it yet"
+        if_unreached = "No device was reached, so the settlement service has not received the delivery yet"
         try_publish(venue, peers, interface, mdns=mdns, subject="deliveries", if_unreached=if_unreached)
 
 
@@ -73,6 +73,6 @@ def show(venue: Path) -> None:
     with exit_on_error():
         current = trio.run(known_stock, venue)
         if not current.delivered:
-            echo("Nothing was delivered yet. See 'tapmesh stock deliver --help'")
+            echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
         for (bar, product), quantity in sorted(current.delivered.items()):
             echo(f"{bar:<24}  {product:<32}  {quantity:>7}")

@@ -104,7 +104,7 @@ def init(
     echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
-    echo(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
+    echo(f"At most {money.format(cap_minor)} per tap; zones: {', '.join(sorted(set(zones)))}.")
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
@@ -150,7 +150,7 @@ def enrol_command(
                 _enrol_one(plain_name(name), granted, venue, paths)
             case _:
                 raise BadEnrolmentOptions(
-                    "give either NAME and --role, for one device, or --from with a list; nothing was signed"
+                    "pass either NAME and --role for one device, or --from for a list; nothing was signed"
                 )
 
 
@@ -163,7 +163,7 @@ def _enrol_one(
         case Path() as request, Path() as out, None:
             _enrol_by_file(name, granted, venue, request, out)
         case _:
-            raise BadEnrolmentOptions("give either --request and --out, or --device; nothing was signed")
+            raise BadEnrolmentOptions("pass either --request and --out, or --device; nothing was signed")
 
 
 def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file: Path, out: Path) -> None:
@@ -174,7 +174,10 @@ def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file:
     certificate, response = trio.run(enrol, venue, request, roles)
     write_new_file(out, response, private=True)
     echo(f"Signed: {describe_device(certificate)}")
-    echo(f"Compare that fingerprint with the device's screen, then there: tapmesh device accept {out.name} --dir ...")
+    echo(
+        f"Compare that fingerprint with the device's screen, then run on the device: tapmesh device accept {out.name} "
+        "--dir ..."
+    )
 
 
 def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
@@ -185,7 +188,7 @@ def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Pa
     request = read_request(request_file) if request_file.exists() else make_device(directory, name)
     if request.name != name:
         raise BadEnrolmentOptions(
-            f"{directory} waits to be enrolled as {request.name!r}, not as {name!r}; nothing was signed"
+            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; nothing was signed"
         )
     certificate, response = trio.run(enrol, venue, request, roles)
     _accepted, entries = accept_response(directory, response)
@@ -317,5 +320,5 @@ def _print_configuration(config: VenueConfig) -> None:
     if config.fiscal is not None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
     if config.rules < RULES_LATEST:
-        echo(f"Money is counted by rules {config.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
+        echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")
     echo_lines(limit_lines(config))

@@ -38,6 +38,6 @@ def vouchers(count: int, worth: str, venue: Path, out: Path) -> None:
         rows = ["number,worth", *(f"{group_digits(number)},{amount}" for number in issued.numbers)]
         write_new_file(out, "\r\n".join([*rows, ""]).encode(), private=True)
     echo(
-        f"{count} vouchers of {face_value} are in {out}, {issued.currency.format(count * issued.worth_minor)} together."
+        f"{count} vouchers of {face_value} are in {out}, {issued.currency.format(count * issued.worth_minor)} in total."
     )
-    echo("Keep that file like cash: whoever has a number can buy with it.")
+    echo("Treat that file like cash: anyone who knows a voucher number can spend it.")

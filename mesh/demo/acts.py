@@ -69,7 +69,7 @@ class CloneDemo:
         for name in READERS:
             others = {site.name for site in self.event.readers.values() if site.zone == self.event.readers[name].zone}
             for other in sorted(others - {name}):
-                await self.readers[name].expect(event("met", peer=other), f"it met {other}")
+                await self.readers[name].expect(event("met", peer=other), f"it synced with {other}")
         self.stage.narrate("North: Till, Bar A and Bar B gossip their logs. South: Bar C and Bar D.")
         for wristband in self.event.wristbands:
             await self.tap("Till", wristband.image, "topup", wristband.top_up_minor)
@@ -125,7 +125,9 @@ class CloneDemo:
         await self._wait_until_synced(courier, zone_readers, mark)
         # Measure from the courier's first contact with any reader in the zone, which gossips to the rest.
         met = [
-            await self.readers[name].expect(event("met", peer="Courier"), "it met the courier", since=marks[name])
+            await self.readers[name].expect(
+                event("met", peer="Courier"), "it synced with the courier", since=marks[name]
+            )
             for name in zone_readers
         ]
         self.observed.contact_at[bar] = min(line.at for line in met)
@@ -166,7 +168,7 @@ class CloneDemo:
 
     async def _point_proxy_at(self, name: str) -> None:
         assert self.proxy is not None
-        line = await self.readers[name].expect(event("phones"), "it has a page for phones")
+        line = await self.readers[name].expect(event("phones"), "it is serving the page for phones")
         self.proxy.switch_to(line.fields["port"])
 
     async def _carry_to(self, bar: str) -> None:
@@ -208,8 +210,10 @@ class CloneDemo:
         self.observed.resent, self.observed.changed = line.fields["resent"], line.fields["changed"]
         self.stage.narrate(f"It resends them, and {self.observed.changed} are posted again: settlement is idempotent.")
         if self.proxy is not None:
-            self.proxy.switch_to((await gateway.expect(event("phones"), "it has a page for phones")).fields["port"])
-            await gateway.expect(event("arrived"), "all that the phone carried has arrived")
+            self.proxy.switch_to(
+                (await gateway.expect(event("phones"), "it is serving the page for phones")).fields["port"]
+            )
+            await gateway.expect(event("arrived"), "it received the phone's entries")
             self.stage.narrate("The phone reaches the gateway and learns that its sales are settled.")
 
     async def _power_cut(self, bar: str, wristband: DemoWristband, price: int) -> None:
@@ -229,7 +233,7 @@ class CloneDemo:
         async with self._present(bar, image):
             line = await reader.expect(lambda line: line.event in ("green", "red"), "the tap ended")
         if line.event != "green":
-            raise DemoFailed(f"{bar} did not finish the tap that was cut off: {line.fields.get('staff')}")
+            raise DemoFailed(f"{bar} did not finish the interrupted tap: {line.fields.get('staff')}")
         if line.fields["already"]:
             await reader.send_line("served")
 

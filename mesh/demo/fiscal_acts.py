@@ -62,7 +62,7 @@ class FiscalDemo:
         await set_up(self.event)
         api = await self.children.start(API, "--port", "0", "--json", module="gateway.fiscal_trial")
         self.others[API] = api
-        listening = (await api.expect(event("listening"), "it listens")).fields
+        listening = (await api.expect(event("listening"), "it is listening")).fields
         address = f"http://{LOOPBACK}:{listening['port']}"
         await set_up_company(self.event, address, listening["group"]["key"], listening["group"]["secret"])
         service = await self._start("Settlement", "settlement", "run", "--listen", f"{LOOPBACK}:0", "--json")
@@ -134,12 +134,12 @@ class FiscalDemo:
         await agent.expect(
             event("declared", register=BURNT_BAR, receipt=middle), f"receipt {middle} of {BURNT_BAR} is declared"
         )
-        await api.expect(event("waits"), "a request is on its way", since=len(api.output))
+        await api.expect(event("waits"), "a request is in flight", since=len(api.output))
         await agent.kill()
         self.pending_at_kill = sum(map(len, map(self.sold, REGISTERS))) - sum(
             system["sales"] for system in await self.journal()
         )
-        self.stage.screen("Agent", "killed while a request was on its way", "red")
+        self.stage.screen("Agent", "killed while a request was in flight", "red")
         await self._start("Agent", "fiscal", "run", "--json")
         await self._wait_until_declared()
         self.stage.narrate(f"{self.pending_at_kill} sales were pending. The agent restarts and resumes.")
@@ -153,7 +153,9 @@ class FiscalDemo:
         marks = {name: len(self.registers[name].output) for name in survivors}
         await self._start_gateway("Gateway", FIELD)
         for name in survivors:
-            await self.registers[name].expect(_fiscal_notice("orders as usual"), "all is declared", since=marks[name])
+            await self.registers[name].expect(
+                _fiscal_notice("orders as usual"), "all sales are declared", since=marks[name]
+            )
             self.reopened.add(name)
             await self._sell(name, 1)
         await self._wait_until_declared()

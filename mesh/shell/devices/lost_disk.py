@@ -60,8 +60,8 @@ def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     if not serials:
         others = ", ".join(sorted({repr(device.name) for device in views.devices.all() if device != own}))
         raise UnknownDeviceName(
-            f"no other device called {wanted!r} is known in {directory} (known are {others or 'none'}). If it lost "
-            f"its disk, sync this device with the others first. Use --of for another name"
+            f"no other device named {wanted!r} is known in {directory} (known devices: {others or 'none'}). If it lost "
+            "its disk, sync this device with the others first. Use --of to select another device"
         )
     document = views.venue.document()
     currency = None if document is None else document.currency

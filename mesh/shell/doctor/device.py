@@ -70,16 +70,16 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
             checks.append(Diagnosis("trust", Severity.BAD, message, todo))
         if mode & 0o022:
             todo = f"chmod 700 {directory}"
-            message = f"others on this machine may write to {directory} (mode {mode:04o})"
+            message = f"{directory} is writable by other users (mode {mode:04o})"
             checks.append(Diagnosis("permissions", Severity.BAD, message, todo))
         return checks
     if (directory / REQUEST_FILE).exists() and not (directory / CERTIFICATE_FILE).exists():
-        text = "this device has keys and no certificate yet"
-        todo = f"'tapmesh join CODE --dir {directory}', or have the authority sign {directory / REQUEST_FILE}"
+        text = "this device has keys but no certificate yet"
+        todo = f"run 'tapmesh join CODE --dir {directory}', or have the authority sign {directory / REQUEST_FILE}"
         return [Diagnosis("identity", Severity.BAD, text, todo)]
     if not directory.exists():
         return [
-            Diagnosis("identity", Severity.BAD, f"{directory} is not there", f"tapmesh join CODE --dir {directory}")
+            Diagnosis("identity", Severity.BAD, f"{directory} does not exist", f"tapmesh join CODE --dir {directory}")
         ]
     return [from_error("identity", identity)]
 
@@ -96,7 +96,7 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
     if not device.has_role(*Role) or device.has_role(Role.SETTLEMENT):
         return [Diagnosis("settings", Severity.GOOD, f"{len(settings.values)} settings", facts=facts)]
-    choice = f'write zone = "NAME" into {device.directory / SETTINGS_FILE}; the venue has {", ".join(zones)}'
+    choice = f'set zone = "NAME" in {device.directory / SETTINGS_FILE}; available zones: {", ".join(zones)}'
     if zone is None and len(zones) > 1:
         return [Diagnosis("settings", Severity.BAD, "no zone is configured for this device", choice, facts)]
     if zone is not None and zones and zone not in zones:
@@ -111,7 +111,7 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
     for name, explain_damage in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
         path = device.directory / name
         if path.with_name(name + MARKER_SUFFIX).exists() and not path.exists():
-            text = f"{name} is gone; it contained this device's sales"
+            text = f"{name} is missing; it contained this device's sales"
             todo = "restore it together with its -wal file; until then this device must not sell"
             checks.append(Diagnosis(name, Severity.BAD, text, todo, storage=True))
         if not path.exists():
@@ -123,7 +123,7 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         except StorageError as error:
             checks.append(from_error(name, error))
         else:
-            text = f"{entries} entries, {size / 1e6:.1f} MB, whole"
+            text = f"{entries} entries, {size / 1000000.0:.1f} MB, intact"
             checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
     return checks
 
@@ -141,14 +141,15 @@ def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
         text = f"no venue configuration: {stored.document.problem()}" + (
             "; without it no tap is accepted offline" if sells else ""
         )
-        todo = (
-            "let it sync with another device, or 'tapmesh device load STARTER' with a file from 'tapmesh venue starter'"
-        )
+        todo = "sync with another device, or run 'tapmesh device load STARTER' with a file from 'tapmesh venue starter'"
         return [Diagnosis("venue", Severity.BAD if sells else Severity.REMARK, text, todo, facts)]
     cap = document.currency.format(document.per_tap_cap_minor)
-    text = f"{document.name}: at most {cap} a tap, zones {', '.join(document.zones)}; {len(known)} devices known"
+    text = f"{document.name}: at most {cap} per tap, zones {', '.join(document.zones)}; {len(known)} devices known"
     if device.identity.certificate.serial not in {certificate.serial for certificate in known}:
-        todo = "'tapmesh device load STARTER' with a new file from 'tapmesh venue starter', or let it sync"
+        todo = (
+            "sync with another device, or run 'tapmesh device load STARTER' with a new file from 'tapmesh venue "
+            "starter'"
+        )
         message = f"{text}. Its data is older than its own enrolment"
         return [Diagnosis("venue", Severity.REMARK, message, todo, facts)]
     return [Diagnosis("venue", Severity.GOOD, text, facts=facts)]
@@ -160,7 +161,7 @@ def check_peers_seen(device: ExaminedDevice) -> list[Diagnosis]:
     if isinstance(stored, TapmeshError):
         return []
     names = sorted(stored.authors)
-    text = f"logs of {len(names)} other devices are held here{': ' if names else ''}{', '.join(names[:8])}"
+    text = f"logs of {len(names)} other devices are stored here{': ' if names else ''}{', '.join(names[:8])}"
     return [Diagnosis("peers seen", Severity.GOOD, text, facts={"names": names})]
 
 
@@ -168,7 +169,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     """Check the wall clock. Never BAD, because no money depends on it."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
     facts = {"unix_s": device.now_s}
-    todo = "set it (timedatectl set-time), or ignore this: money is not affected"
+    todo = "set the clock (timedatectl set-time), or ignore this: money is not affected"
     warning = clock_warning(device.now_s)
     if warning is not None:
         return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]
@@ -176,7 +177,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     newest = stored.newest if isinstance(stored, StoreSummary) else None
     behind_s = 0.0 if newest is None else newest.time_ms / 1000 - device.now_s
     if newest is not None and behind_s > BEHIND_S_MAX:
-        text = f"{shown}; {newest.device!r} wrote an entry with a time that is {_format_duration(behind_s)} later"
+        text = f"{shown}; {newest.device!r} wrote an entry timestamped {_format_duration(behind_s)} later"
         message = "one of the two clocks is wrong: " + todo
         return [Diagnosis("clock", Severity.REMARK, text, message, {**facts, "behind_s": round(behind_s)})]
     return [Diagnosis("clock", Severity.GOOD, shown, facts=facts)]
@@ -191,7 +192,7 @@ def check_disk(device: ExaminedDevice) -> list[Diagnosis]:
     try:
         times_ms = measure_fsync(device.directory)
     except OSError as error:
-        message = f"{device.directory} cannot be written to: {error.strerror}"
+        message = f"cannot write to {device.directory}: {error.strerror}"
         return [*checks, Diagnosis("disk", Severity.BAD, message, "check the disk and its permissions", storage=True)]
     median, worst = statistics.median(times_ms), max(times_ms)
     facts = {"fsync_ms_median": round(median, 2), "fsync_ms_max": round(worst, 2), "tries": len(times_ms)}
@@ -200,7 +201,7 @@ def check_disk(device: ExaminedDevice) -> list[Diagnosis]:
     todo = (
         None
         if severity is Severity.GOOD
-        else "every tap needs two: use a faster SD card or disk, or stop other writers"
+        else "every tap needs two fsyncs: use a faster SD card or disk, or stop other writers"
     )
     return [*checks, Diagnosis("disk", severity, text, todo, facts, storage=severity is Severity.BAD)]
 
@@ -208,7 +209,7 @@ def check_disk(device: ExaminedDevice) -> list[Diagnosis]:
 def _check_space(free: int) -> Diagnosis:
     text = f"{free / 1e9:.1f} GB free"
     severity = Severity.GOOD if free >= FREE_BYTES_GOOD else Severity.REMARK if free >= FREE_BYTES_MIN else Severity.BAD
-    todo = None if severity is Severity.GOOD else "make room: a venue's whole night needs about 250 MB"
+    todo = None if severity is Severity.GOOD else "free up disk space: one night of an event needs about 250 MB"
     return Diagnosis("space", severity, text, todo, {"free_bytes": free}, storage=severity is Severity.BAD)
 
 
@@ -254,14 +255,14 @@ def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
     facts: dict[str, Json] = {"versions": found, "missing": missing}
     if missing:
         message = f"{text}; missing: {', '.join(missing)}"
-        return [Diagnosis("versions", Severity.BAD, message, "install the program again, with its dependencies", facts)]
+        return [Diagnosis("versions", Severity.BAD, message, "reinstall tapmesh and its dependencies", facts)]
     return [Diagnosis("versions", Severity.GOOD, text, facts=facts)]
 
 
 def check_running(device: ExaminedDevice) -> list[Diagnosis]:
     """Report the process that has the device open, and its warnings."""
     process = device.running
-    text = "no program has this device open" if process is None else f"process {process} runs with this device"
+    text = "no process is using this device" if process is None else f"process {process} is using this device"
     check = Diagnosis("running", Severity.GOOD, text, facts={"process": process})
     return [check] if process is None else [check, *_program_warnings(device.directory)]
 

@@ -47,16 +47,16 @@ PROBES_AT_ONCE: Final = 8
 """Discovered devices are tested in batches of this size, until a batch has a usable one."""
 STATUS_S_MAX: Final = 3.0
 _ISOLATION: Final = (
-    "this network may keep devices apart (client isolation): switch that off in the access point, or put a gateway on "
-    'its cable; where only multicast is blocked, name a device: --peer ADDRESS:PORT, or peer = ["..."] in its file'
+    "the network may use client isolation: disable it in the access point, or connect a gateway to the access point by "
+    'cable. If only multicast is blocked, pass --peer ADDRESS:PORT or set peer = ["..."] in device.toml'
 )
 _REMEDIES: Final = {
-    ProbeVerdict.UNREACHABLE: f"check that the device runs; {_ISOLATION}",
+    ProbeVerdict.UNREACHABLE: f"check that the device is running; {_ISOLATION}",
     ProbeVerdict.OTHER_PROGRAM: "set `peer` to the address and port that the other device shows in its READY line",
     ProbeVerdict.OTHER_EVENT: "enrol that device for this event, or correct `peer`",
-    ProbeVerdict.OTHER_ZONE: "correct `zone`, or name a gateway or a device of this zone as `peer`",
+    ProbeVerdict.OTHER_ZONE: "correct `zone`, or set `peer` to a gateway or to a device in this zone",
     ProbeVerdict.REFUSED: "see the output of the other device; a revoked device must be enrolled again",
-    ProbeVerdict.STALLED: "check the port number, the signal, and the MTU of every bridge and tunnel on the way",
+    ProbeVerdict.STALLED: "check the port number, the signal, and the MTU of every bridge and tunnel along the route",
 }
 _RESOLVE_MS: Final = 1_000
 _PROBE_PORT: Final = 9
@@ -78,7 +78,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     if not isinstance(identity, Identity) or isinstance(settings, LocalError):
         return []
     if settings.is_off("network"):
-        return [Diagnosis("network", Severity.GOOD, "none: this device is set to sell without one")]
+        return [Diagnosis("network", Severity.GOOD, "disabled in this device's settings")]
     wanted, peers = settings.text("interface"), settings.addresses("peer")
     interfaces = None if wanted is None else [wanted]
     local_addresses = own_addresses(interfaces)
@@ -95,8 +95,8 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     except MDNS_ERRORS as error:
         survey, problem = None, str(error)
     if survey is None:
-        todo = "plug the cable in or join the bar's Wi-Fi; sales go on without, but nothing is shared"
-        return [Diagnosis("network", Severity.BAD, f"no network to find other devices on ({problem})", todo)]
+        todo = "plug in the cable or join the bar's Wi-Fi; until then, sales continue but are not replicated"
+        return [Diagnosis("network", Severity.BAD, f"no network available for discovery ({problem})", todo)]
     checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
     duplicates = [address for address, result in survey.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
     if duplicates and not device.running and not _status(device):  # A running program reports duplicates itself.
@@ -140,12 +140,15 @@ def _check_addresses(local_addresses: Sequence[OwnAddress]) -> Diagnosis:
 def _check_multicast(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     facts: dict[str, Json] = {"hears_itself": survey.hears_itself, "heard": len(survey.discovered)}
     if survey.hears_itself:
-        return Diagnosis("multicast", Severity.GOOD, "this device hears its own announcement", facts=facts)
-    text = "this device does not hear even its own announcement: multicast (UDP port 5353) is blocked on it"
+        return Diagnosis("multicast", Severity.GOOD, "this device receives its own announcement", facts=facts)
+    text = "this device does not receive its own announcement: multicast (UDP port 5353) is blocked on this machine"
     if any(result.is_usable for address, result in survey.probes.items() if address in peers):
         message = f"{text}; the configured peers are still reachable"
         return Diagnosis("multicast", Severity.REMARK, message, None, facts)
-    todo = 'open it in the firewall, or name a device of its zone: --peer ADDRESS:PORT, or peer = ["..."] in its file'
+    todo = (
+        "open the port in the firewall, or configure a peer in this zone: pass --peer ADDRESS:PORT or set peer = "
+        '["..."] in device.toml'
+    )
     return Diagnosis("multicast", Severity.BAD, text, todo, facts)
 
 
@@ -167,7 +170,7 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
         },
     }
     if not results:
-        text = f"no other device of this {'zone' if survey.discovered else 'venue'} announces itself here"
+        text = f"no other device of this {'zone' if survey.discovered else 'venue'} was discovered"
         todo = f"if another device is running nearby: {_ISOLATION}. This device can still sell alone"
         return Diagnosis("peers", Severity.REMARK, text, todo, facts)
     findings = [
@@ -176,7 +179,7 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     remedies = "; ".join(dict.fromkeys(_REMEDIES[probe.verdict] for probe in results.values() if not probe.is_usable))
     if not reached:
         return Diagnosis("peers", Severity.BAD, "; ".join(findings), remedies, facts)
-    text = f"{len(survey.discovered)} devices of this venue announce themselves; reached: {', '.join(reached)}"
+    text = f"{len(survey.discovered)} devices of this venue discovered; reached: {', '.join(reached)}"
     severity = Severity.REMARK if findings else Severity.GOOD
     return Diagnosis("peers", severity, "; ".join([text, *findings]), remedies or None, facts)
 

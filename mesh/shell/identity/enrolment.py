@@ -36,7 +36,7 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
     """
     problem = check_device_name(name)
     if problem is not None:
-        raise BadName(f"{name!r} cannot be a device's name: {problem}")
+        raise BadName(f"invalid device name {name!r}: {problem}")
     key_uri = None if token is None else keys.name_token_key(token, f"tapmesh {name}")
     make_new_directory(directory)
     link = keys.create_key_file(directory / keys.LINK_KEY_FILE)
@@ -52,14 +52,14 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
 
 def read_request(path: Path) -> EnrolmentRequest:
     """Read and check a request file; see :func:`mesh.core.enrolment.parse_request`."""
-    return parse_request(read_file(path, bytes_max=REQUEST_BYTES_MAX, meaning="a device's request"))
+    return parse_request(read_file(path, bytes_max=REQUEST_BYTES_MAX, meaning="an enrolment request"))
 
 
 def require_no_certificate(directory: Path) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists():
         raise AlreadyEnrolled(
-            f"the device in {directory} is enrolled already and was not touched; 'tapmesh device load' imports newer "
-            f"bootstrap bundles"
+            f"the device in {directory} is already enrolled and was not changed; 'tapmesh device load' imports newer "
+            "bootstrap bundles"
         )
 
 
@@ -80,7 +80,7 @@ def install_certificate(directory: Path, response: EnrolmentResponse) -> DeviceC
         # An interrupted attempt may have written the root certificate already.
         if keys.read_certificate(directory / keys.ROOT_FILE, "the venue's root certificate") != response.root.der:
             raise VenueMismatch(
-                f"{directory} belongs to another venue than this enrolment response; nothing was changed"
+                f"{directory} and this enrolment response belong to different venues; nothing was changed"
             ) from error
     keys.write_certificate(directory / keys.CERTIFICATE_FILE, response.certificate.der)
     return response.certificate

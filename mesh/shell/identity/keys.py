@@ -104,9 +104,11 @@ def load_private_key(path: Path) -> Ed25519PrivateKey:
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise CannotRead(f"{path} does not hold a private key: restore it, or enrol the device again") from error
+        raise CannotRead(f"{path} does not contain a private key: restore it, or enrol the device again") from error
     if not isinstance(key, Ed25519PrivateKey):
-        raise CannotRead(f"{path} holds a private key that is not Ed25519: restore it, or enrol the device again")
+        raise CannotRead(
+            f"the private key in {path} is not an Ed25519 key: restore the file, or enrol the device again"
+        )
     return key
 
 
@@ -122,8 +124,8 @@ def load_log_signer(directory: Path) -> LogSigner:
         return load_signer(directory / LOG_KEY_FILE)
     if (directory / LOG_KEY_FILE).exists():
         raise TwoLogKeys(
-            f"{directory} has a log key in a file ({LOG_KEY_FILE}) and one in a token ({LOG_TOKEN_FILE}). Nothing was "
-            f"signed. Move away the one that is not in the device's certificate"
+            f"{directory} has a log key both in a file ({LOG_KEY_FILE}) and in a token ({LOG_TOKEN_FILE}). Nothing was "
+            "signed. Move away the key that does not match the device's certificate"
         )
     text = read_private_file(token_file, bytes_max=TOKEN_URI_CHARS_MAX, meaning="the log key's token URI")
     uri = parse_token_uri(text.decode("utf-8", "replace").strip())
@@ -153,8 +155,8 @@ def _token_library() -> Iterator[None]:
         yield
     except ModuleNotFoundError as error:
         raise TokenLibraryMissing(
-            f"the log key is in a token, and the library for that is not installed ({error.name}): nothing was signed. "
-            f"Install this program with it: pip install 'tapmesh[pkcs11]'"
+            f"the log key is stored in a token, but PKCS#11 support is not installed ({error.name}); nothing was "
+            "signed. Run: pip install 'tapmesh[pkcs11]'"
         ) from error
 
 
@@ -170,7 +172,7 @@ def read_certificate(path: Path, meaning: str) -> bytes:
     try:
         return x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
     except (ValueError, x509.InvalidVersion) as error:
-        raise CannotRead(f"{path} does not hold a certificate where {meaning} is expected") from error
+        raise CannotRead(f"{path} is not a valid certificate (expected {meaning})") from error
 
 
 def load_identity(directory: Path) -> Identity:
@@ -182,7 +184,8 @@ def load_identity(directory: Path) -> Identity:
     if not (directory / CERTIFICATE_FILE).exists():
         raise NotEnrolled(
             f"there is no enrolled device in {directory}, so it cannot sign or join a venue. Run 'tapmesh device "
-            f"request', have the venue's authority sign it ('tapmesh venue enrol'), then 'tapmesh device accept'."
+            "request', have the venue's authority sign the request ('tapmesh venue enrol'), then run 'tapmesh device "
+            "accept'."
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     der = read_certificate(directory / CERTIFICATE_FILE, "the device's certificate")
@@ -191,7 +194,7 @@ def load_identity(directory: Path) -> Identity:
     link_key = load_private_key(directory / LINK_KEY_FILE).public_key().public_bytes_raw()
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):
         raise KeysDoNotMatch(
-            f"the keys in {directory} are not the ones its certificate binds: files of two devices were mixed. "
-            f"Restore the device's own files, or enrol it again; its signed sales stay valid either way."
+            f"the keys in {directory} do not match its certificate: files from two devices were mixed up. Restore the "
+            "device's own files, or enrol it again; its signed sales stay valid either way."
         )
     return Identity(directory, root, certificate, signer)

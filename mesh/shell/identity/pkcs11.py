@@ -54,9 +54,7 @@ _TOKEN_MISSING: Final = (
     errors.UserNotLoggedIn,
 )
 _WRONG_PIN: Final = (errors.PinIncorrect, errors.PinInvalid, errors.PinLenRange)
-_NOTHING_SIGNED: Final = (
-    "Nothing was signed. A tap that was under way is finished from its stored intent when the program runs again"
-)
+_NOTHING_SIGNED: Final = "Nothing was signed. Any interrupted tap is recovered when the program restarts"
 
 _Result = TypeVar("_Result")
 _token_thread = ThreadPoolExecutor(1, "pkcs11")
@@ -140,8 +138,8 @@ def make_key_uri(uri: TokenUri, label: str) -> TokenUri:
     """
     if uri.id is not None:
         raise LocalError(
-            "the URI names a key (id=...), but a device makes a new one: a key that was used before may have signed "
-            "unknown entries. Leave the id out; nothing was done"
+            "the URI must not specify an id: each device generates a new key, because an existing key may have signed "
+            "unknown entries. Nothing was changed"
         )
     pin = _read_pin(uri)
     serial = _call_token(uri, lambda: _check_token(uri, pin)) or uri.serial
@@ -164,9 +162,9 @@ def _check_token(uri: TokenUri, pin: str) -> str:
     missing = {Mechanism.EC_EDWARDS_KEY_PAIR_GEN, Mechanism.EDDSA} - token.slot.get_mechanisms()
     if missing:
         raise TokenUnsupported(
-            f"{uri.display_name} cannot make Ed25519 keys or signatures (it lacks "
-            f"{', '.join(sorted(mechanism.name for mechanism in missing))}). No key was made; use another token, "
-            f"or a key file"
+            f"{uri.display_name} does not support Ed25519 (missing mechanisms: "
+            f"{', '.join(sorted(mechanism.name for mechanism in missing))}). No key was generated; use another token "
+            "or a key file"
         )
     return token.serial.decode("ascii", "replace").strip()
 
@@ -188,8 +186,8 @@ def _generate(uri: TokenUri, pin: str) -> None:
         private.destroy()
         public.destroy()
         raise TokenUnsupported(
-            f"{uri.display_name} made a key that could be read out of it, although a non-extractable key was "
-            f"requested. The key was destroyed; use another token, or a key file"
+            f"{uri.display_name} generated an extractable key although a non-extractable key was requested. The key "
+            "was destroyed; use another token, or a key file"
         )
 
 
@@ -237,7 +235,7 @@ def _find_token(uri: TokenUri) -> pkcs11.Token:
     ]
     if len(found) > 1:
         raise TokenUnavailable(
-            f"there are {len(found)} tokens like {uri.display_name}: name one by its serial. {_NOTHING_SIGNED}"
+            f"{len(found)} tokens match {uri.display_name}: select one with serial=SERIAL. {_NOTHING_SIGNED}"
         )
     if not found:
         raise errors.NoSuchToken
@@ -262,20 +260,20 @@ def require_pin_may_be_tried(uri: TokenUri, flags: TokenFlag) -> None:
         raise _locked_error(uri)
     if flags & TokenFlag.USER_PIN_FINAL_TRY:
         raise TokenLocked(
-            f"{uri.display_name} has one try left before it locks itself, so no PIN was tried. {_NOTHING_SIGNED}. "
-            f"Correct the configured PIN, log in to the token once by hand, for example with pkcs11-tool --login, "
-            f"then start the program again"
+            f"{uri.display_name} has only one PIN attempt left, so no PIN was tried. {_NOTHING_SIGNED}. Correct the "
+            "configured PIN, log in to the token once by hand, for example with pkcs11-tool --login, then restart the "
+            "program"
         )
 
 
 def _find_object(session: pkcs11.Session, uri: TokenUri, kind: ObjectClass) -> pkcs11.Object:
-    assert uri.id is not None, "a device's directory names its key by its id"
+    assert uri.id is not None, "a stored token URI must include the key id"
     template = {Attribute.CLASS: kind, Attribute.KEY_TYPE: KeyType.EC_EDWARDS, Attribute.ID: uri.id}
     found = list(session.get_objects(template))
     if len(found) != 1:
         key_class = kind.name.lower().replace("_", " ")
         raise NoKeyInToken(
-            f"{uri.display_name} holds {len(found)} Ed25519 {key_class}s of id {uri.id.hex()}, instead of exactly "
+            f"{uri.display_name} contains {len(found)} Ed25519 {key_class}s with id {uri.id.hex()}, instead of exactly "
             f"one. {_NOTHING_SIGNED}. Insert the device's own token; if its key was deleted, enrol the device again"
         )
     return found[0]
@@ -299,8 +297,8 @@ def _read_pin(uri: TokenUri) -> str:
         pin = os.environ.get(PIN_VARIABLE, "")
     if not pin:
         raise PinMissing(
-            f"{uri.display_name} needs its PIN: put it into a file of mode 0600 and name that in the URI "
-            f"(pin-source=/path), or set {PIN_VARIABLE}. Nothing was signed"
+            f"{uri.display_name} requires a PIN: store it in a file with mode 0600 and add pin-source=/path to the "
+            f"URI, or set {PIN_VARIABLE}. Nothing was signed"
         )
     return pin
 
@@ -320,16 +318,16 @@ def _translate_error(uri: TokenUri, error: pkcs11.PKCS11Error) -> KeyFailed:
         case _ if isinstance(error, _WRONG_PIN):
             where = f"in {uri.pin_source}" if uri.pin_source else f"in {PIN_VARIABLE}"
             return PinRefused(
-                f"{uri.display_name} refuses the PIN {where}. {_NOTHING_SIGNED}. Correct it before the next start: "
-                f"after a few wrong ones the token locks itself"
+                f"{uri.display_name} rejected the PIN {where}. {_NOTHING_SIGNED}. Correct the PIN before restarting: "
+                "the token locks after a few failed attempts"
             )
         case _ if isinstance(error, _TOKEN_MISSING):
             return TokenUnavailable(
-                f"{uri.display_name} is not there, or was logged out ({name}). {_NOTHING_SIGNED}. Insert the token, "
-                f"check that {uri.module} finds it, then start the program again"
+                f"{uri.display_name} is not present or was logged out ({name}). {_NOTHING_SIGNED}. Insert the token, "
+                f"check that {uri.module} finds it, then restart the program"
             )
         case _:
             return TokenUnavailable(
-                f"{uri.display_name} cannot be used through {uri.module}: {name} {error}. {_NOTHING_SIGNED}. Check "
-                f"the library, its settings and the token, then start the program again"
+                f"{uri.display_name} cannot be used through {uri.module}: {name} {error}. {_NOTHING_SIGNED}. Check the "
+                "library, its settings and the token, then restart the program"
             )

@@ -70,21 +70,21 @@ def parse_token_uri(text: str) -> TokenUri:
     """Parse a URI, or raise :class:`BadTokenUri`. Error messages never contain a PIN."""
     scheme, colon, rest = text.partition(":")
     if len(text) > TOKEN_URI_CHARS_MAX or f"{scheme.lower()}{colon}" != SCHEME:
-        raise BadTokenUri(f"a key in a token is named by a URI like {SCHEME}token=bar?module-path=/usr/lib/softhsm/…")
+        raise BadTokenUri(f"invalid token URI: expected the form {SCHEME}token=bar?module-path=/usr/lib/softhsm/…")
     path_text, _, query_text = rest.partition("?")
     path = dict(_attributes(path_text, ";", _PATH_ATTRIBUTES))
     query = dict(_attributes(query_text, "&", _QUERY_ATTRIBUTES))
     if "pin-value" in query:
         raise BadTokenUri(
-            "a PIN does not belong in a URI (pin-value): other users see it in the list of processes. Put it into a "
-            "file of mode 0600 and name that (pin-source=/path), or set TAPMESH_PKCS11_PIN; then change the PIN"
+            "the URI must not contain a PIN (pin-value), because other users can see it in the process list. Change "
+            "the PIN, then store it in a file with mode 0600 (pin-source=/path) or set TAPMESH_PKCS11_PIN"
         )
     if "token" not in path and "serial" not in path:
-        raise BadTokenUri("the URI names no token: give token=LABEL or serial=SERIAL")
+        raise BadTokenUri("the URI must specify a token: add token=LABEL or serial=SERIAL")
     if "module-path" not in query:
-        raise BadTokenUri("the URI names no library: give ?module-path=/path/to/the/library.so")
+        raise BadTokenUri("the URI must specify a library: add ?module-path=/path/to/the/library.so")
     if _text(path, "type") not in (None, "private"):
-        raise BadTokenUri("the log key is a private key: leave type out, or say type=private")
+        raise BadTokenUri("the log key is a private key: omit type, or use type=private")
     module = _file(query, "module-path")
     assert module is not None
     return TokenUri(
@@ -102,11 +102,11 @@ def _attributes(text: str, separator: str, known: frozenset[str]) -> Iterator[tu
     for attribute in filter(None, text.split(separator)):
         name, equals, value = attribute.partition("=")
         if name not in known or not equals:
-            raise BadTokenUri(f"the URI's attribute {name!r} is not known here; there are: {', '.join(sorted(known))}")
+            raise BadTokenUri(f"unknown URI attribute {name!r}; supported attributes: {', '.join(sorted(known))}")
         if name in seen:
-            raise BadTokenUri(f"the URI says {name} twice")
+            raise BadTokenUri(f"duplicate URI attribute {name}")
         if not value or not _ALLOWED.fullmatch(value) or _BROKEN_PERCENT.search(value):
-            raise BadTokenUri(f"the URI's {name} is empty, or has a character that must be written as %XX")
+            raise BadTokenUri(f"the URI's {name} is empty or contains a character that must be percent-encoded (%XX)")
         seen.add(name)
         yield name, unquote_to_bytes(value)
 
@@ -120,7 +120,7 @@ def _text(attributes: dict[str, bytes], name: str) -> str | None:
     except UnicodeDecodeError as error:
         raise BadTokenUri(f"the URI's {name} is not UTF-8") from error
     if not text.isprintable():
-        raise BadTokenUri(f"the URI's {name} has a character that cannot be shown")
+        raise BadTokenUri(f"the URI's {name} contains an unprintable character")
     return text
 
 
@@ -130,5 +130,5 @@ def _file(attributes: dict[str, bytes], name: str) -> Path | None:
         return None
     path = Path(text.removeprefix("file://").removeprefix("file:"))
     if not path.is_absolute():
-        raise BadTokenUri(f"the URI's {name} is not the absolute path of a file")
+        raise BadTokenUri(f"the URI's {name} must be an absolute path")
     return path

@@ -73,21 +73,21 @@ class LogSigner:
         signature = self._key.sign(message)
         if len(signature) != SIGNATURE_BYTES:
             raise KeyFailed(
-                f"the key answered with {len(signature)} bytes instead of a signature, so nothing was signed. A tap "
-                f"that was under way is finished from its stored intent. Check the token, then start the program again"
+                f"the signer returned {len(signature)} bytes instead of a signature, so nothing was signed. Check the "
+                "token, then restart the program; any interrupted tap is then recovered"
             )
         return signature
 
     def _require_own_process(self) -> None:
         if os.getpid() != self._process:
             raise SignerUsedAfterFork(
-                f"process {os.getpid()} asked to sign with a signer of process {self._process}, which may still use "
-                f"it: both could sign one seq, which would fork this device's log. Nothing was signed. Let each "
-                f"process open its own device; please report it"
+                f"process {os.getpid()} tried to use a signer that belongs to process {self._process}. Both could sign "
+                "the same seq and fork this device's log, so nothing was signed. Each process must open its own "
+                "device; please report this bug"
             )
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError("a signer is not copied: two copies could sign different entries with one seq")
+        raise TypeError("a signer cannot be copied: two copies could sign different entries with the same seq")
 
     def __repr__(self) -> str:
         return f"LogSigner(public_key={self.public_key.hex()})"

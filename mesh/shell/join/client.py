@@ -88,7 +88,7 @@ async def join_venue(
     if at is not None:
         result = await _try_endpoint(at, code, directory, token, report)
         if result is None:
-            raise NoOffice(f"nobody answers at {at}: is 'tapmesh venue welcome' running there? Nothing was sent")
+            raise NoOffice(f"cannot connect to {at}: is 'tapmesh venue welcome' running there? Nothing was sent")
         return result
     last_error: PeerError | None = None
     async with discover_offices(interface) as announced:
@@ -109,9 +109,9 @@ async def join_venue(
     if last_error is not None:
         raise last_error
     raise NoOffice(
-        "no office of this code's venue was found on this network; nothing was sent. On the authority's machine run "
-        "'tapmesh venue welcome'. If it runs there, this network keeps devices from finding each other: give its "
-        "address, 'tapmesh join CODE --at ADDRESS:PORT', or use a cable"
+        "cannot find the venue's office on this network; nothing was sent. Run 'tapmesh venue welcome' on the office "
+        "machine. If it is already running, the network blocks discovery: use 'tapmesh join CODE --at ADDRESS:PORT', "
+        "or connect by cable"
     )
 
 
@@ -157,16 +157,16 @@ async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
     certificate = stream.certificate
     if not certificate or await trio.to_thread.run_sync(welcome_pin, certificate) != code.pin:
         raise WrongOffice(
-            "the server is not the office that printed this code, and was told nothing. It belongs to another event "
-            "or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to the "
-            "authority's machine"
+            "the server is not the office that issued this code, so nothing was sent to it. It belongs to another "
+            "event or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to "
+            "the office machine"
         )
     return welcome_venue(certificate)
 
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists() and keys.load_identity(directory).root.venue_id != venue_id:
-        raise VenueMismatch(f"the device in {directory} belongs to another venue than this code; nothing was changed")
+        raise VenueMismatch(f"the device in {directory} and this code belong to different venues; nothing was changed")
 
 
 def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: TokenUri | None) -> None:
@@ -181,21 +181,20 @@ def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: Tok
             shutil.rmtree(partial, ignore_errors=True)
     if not (directory / REQUEST_FILE).exists():
         raise CannotRead(
-            f"{directory} exists but holds no device awaiting enrolment; nothing was changed. Give a directory that "
-            f"does not exist yet"
+            f"{directory} exists but contains no device awaiting enrolment; nothing was changed. Choose a directory "
+            "that does not exist yet"
         )
     name = read_request(directory / REQUEST_FILE).name
     if name != assignment.name:
         raise DeviceMismatch(
-            f"{directory} holds the device {name!r}, and this code is for {assignment.name!r}: use its own code, or "
-            f"give another --dir. Nothing was changed, and the code is still good"
+            f"{directory} contains the device {name!r}, but this code is for {assignment.name!r}: use that device's "
+            "code or another --dir. Nothing was changed, and the code is still valid"
         )
 
     if token is not None and not (directory / keys.LOG_TOKEN_FILE).exists():
         raise KeyNotInToken(
-            f"the device in {directory} made its keys in files before, and a key does not move into a token. Nothing "
-            f"was changed: join without --signer, or give a directory that does not exist yet and a code that was not "
-            f"used"
+            f"the device in {directory} already has key files, which cannot be moved into a token. Nothing was "
+            "changed: join without --signer, or use a new directory and an unused code"
         )
 
 
@@ -206,11 +205,9 @@ def _validate_response(
     link, log = keys.load_signer(directory / keys.LINK_KEY_FILE), keys.load_log_signer(directory)
     response = parse_response(data, link.public_key, log.public_key)
     if response.root.venue_id != venue_id:
-        raise WrongOffice("the office's response is for another venue than its certificate; nothing was installed")
+        raise WrongOffice("the office's response and its certificate belong to different venues; nothing was installed")
     if (response.certificate.name, response.certificate.roles) != (assignment.name, assignment.roles):
-        raise WrongOffice(
-            "the office's certificate is for another name or other roles than it assigned; nothing was installed"
-        )
+        raise WrongOffice("the issued certificate does not match the assigned name and roles; nothing was installed")
     return response
 
 

@@ -62,7 +62,7 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
     try:
         zeroconf = await trio.to_thread.run_sync(_open, interface)
     except MDNS_ERRORS as error:
-        raise NoNetworkInterface(f"there is no network to find the office on ({error}); nothing was sent") from error
+        raise NoNetworkInterface(f"no network available to discover the office ({error}); nothing was sent") from error
     try:
         async with trio.open_nursery() as nursery:
 

@@ -118,8 +118,8 @@ class JoinServer:
             self.output.emit("wrong_code", text, address=address, wrong=self.guard.wrong, verdict=verdict.name)
             if verdict is GuardAction.CLOSE:
                 raise TooManyWrongCodes(
-                    f"somebody on this network is guessing codes: {self.guard.wrong} wrong codes. None was right and "
-                    f"nobody was let in. Join the remaining devices on another network, or enrol them by file"
+                    f"somebody on this network is guessing codes: {self.guard.wrong} wrong codes. No guess succeeded. "
+                    "Join the remaining devices on another network, or enrol them by file"
                 )
             await trio.sleep(limits.JOIN_WRONG_CODE_PAUSE_S)
         await connection.send(join.encode_refusal(reason), timeout_s=limits.JOIN_STEP_S_MAX)
@@ -133,7 +133,8 @@ class JoinServer:
         reason = join.request_refusal(assignment, request, holder)
         if reason is None and not self.guard.may_answer(request.log_key):
             reason = (
-                f"{assignment.name!r} asked too often for its response; restart the office to allow another attempt"
+                f"{assignment.name!r} requested its enrolment response too many times; restart the office to allow "
+                "another attempt"
             )
         if reason is not None:
             raise LocalError(reason)
@@ -143,9 +144,11 @@ class JoinServer:
 
     def _emit_joined(self, certificate: DeviceCertificate, address: str, *, first: bool) -> None:
         event = "joined" if first else "answered_again"
-        done = "joined" if first else "was answered again"
+        done = "joined" if first else "repeated its request"
         left = self.waiting()
-        text = f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(left)} to come"
+        text = (
+            f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(left)} remaining"
+        )
         self.output.emit(
             event,
             text,
@@ -179,7 +182,7 @@ async def run_join_server(venue: Path, options: JoinServerOptions, output: Outpu
         if options.mdns:
             nursery.start_soon(_announce, office.welcome, port, options.interface, output)
         waiting = server.waiting()
-        text = f"READY to take {len(waiting)} devices in, port {port}: {', '.join(waiting) or 'no code is open'}"
+        text = f"READY to enrol {len(waiting)} devices, port {port}: {', '.join(waiting) or 'no unused codes'}"
         output.emit("ready", text, port=port, waiting=waiting)
         await _wait_until_done(server, all_joined=options.until_all_joined)
         nursery.cancel_scope.cancel()
@@ -210,6 +213,6 @@ async def _listen(listen: Endpoint) -> list[trio.SocketListener]:
         return list(await trio.open_tcp_listeners(listen.port, host=listen.host))
     except OSError as error:
         raise LocalError(
-            f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be open on "
-            f"this machine, or choose another address with --listen"
+            f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be running on "
+            "this machine: stop it, or choose another address with --listen"
         ) from error

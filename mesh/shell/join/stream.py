@@ -39,7 +39,7 @@ class JoinStream:
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the TLS handshake failed") from error
         if self._stream.selected_alpn_protocol() != APPLICATION_PROTOCOL:
-            raise ConnectionLost("the other end does not speak the join protocol")
+            raise ConnectionLost("the peer does not speak the join protocol")
 
     @property
     def certificate(self) -> bytes:
@@ -57,7 +57,7 @@ class JoinStream:
         """Receive one message. `timeout_s` applies to each read, not to the whole message."""
         length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, timeout_s), "big")
         if not 0 < length <= bytes_max:
-            raise ConnectionLost(f"a message of {length} bytes where at most {bytes_max} are allowed")
+            raise ConnectionLost(f"message too large: {length} bytes (limit {bytes_max})")
         return await self._receive_exactly(length, timeout_s)
 
     async def aclose(self) -> None:
@@ -86,7 +86,7 @@ def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
     try:
         context.load_cert_chain(certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
-        raise LocalError(f"{certificate_path} and {key_path} do not belong together ({error}): restore them") from error
+        raise LocalError(f"{certificate_path} and {key_path} do not match ({error}): restore them") from error
     return _configure(context)
 
 

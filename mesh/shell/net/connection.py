@@ -65,9 +65,8 @@ class ConnectionGuard:
                 case _:
                     # `repr` escapes terminal control characters in untrusted input.
                     self._report(
-                        f"a connection was ended, because its input could not be handled "
-                        f"({repr(error)[:_ERROR_CHARS_MAX]}). Other connections are unaffected. Please report this "
-                        f"line"
+                        "a connection was closed because its input could not be handled "
+                        f"({repr(error)[:_ERROR_CHARS_MAX]}). Other connections are unaffected. Please report this line"
                     )
 
 

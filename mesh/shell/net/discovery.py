@@ -197,7 +197,7 @@ async def _keep_discovering(
 
 
 def _no_network(reason: str) -> NoNetwork:
-    return NoNetwork(f"no network to find other devices on ({reason}); sales go on here")
+    return NoNetwork(f"no network available for discovery ({reason}); sales continue offline")
 
 
 async def _discover(

@@ -55,7 +55,7 @@ class DuplicateDetector:
         if instance is None or instance == self.instance:
             return
         if peer.serial == self._own.serial:
-            self._warn(peer, "this one has met the other")
+            self._warn(peer, "detected by this device")
             return
         seen = self._instances.setdefault(peer.serial, deque(maxlen=INSTANCES_PER_DEVICE_MAX))
         if instance in seen:
@@ -67,7 +67,7 @@ class DuplicateDetector:
     def closed_by(self, peer: DeviceCertificate, reason: str) -> None:
         """Record why a peer ended its link."""
         if reason.endswith(OTHER_INSTANCE):
-            self._warn(self._own, f"{peer.name} has met both")
+            self._warn(self._own, f"reported by {peer.name}")
 
     def alerts(self) -> list[Alert]:
         """Return the current warnings."""

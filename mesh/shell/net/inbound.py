@@ -80,8 +80,8 @@ async def listen_ipv6(
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             report(
-                f"port {port} is taken by another program over IPv6: a device that has no IPv4 address "
-                f"cannot reach this one. Choose another --listen"
+                f"IPv6 port {port} is in use by another program, so devices without an IPv4 address cannot reach this "
+                "one. Choose another --listen"
             )
         return None
 

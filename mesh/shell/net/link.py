@@ -178,4 +178,4 @@ def _describe_error(error: trio.BrokenResourceError | trio.ClosedResourceError) 
     cause = error.__cause__
     if isinstance(cause, ssl.SSLEOFError | ConnectionError):
         return "the peer went away"
-    return f"the connection broke ({cause or error})"
+    return f"the connection was lost ({cause or error})"

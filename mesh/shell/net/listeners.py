@@ -68,7 +68,7 @@ async def open_listeners(
             raise
         cause = "no network interface has this address"
     port = port or _free_port()
-    report(f"no network at {host} yet ({cause}); sales go on, and port {port} opens when the address is available")
+    report(f"no network at {host} yet ({cause}); sales continue, and port {port} opens when the address is available")
     return [PendingListener(host, port, backlog, lambda: report(f"{host} is available: port {port} is open"))], port
 
 

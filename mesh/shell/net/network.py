@@ -164,7 +164,7 @@ class Network:
             while self.links:
                 self._no_links = trio.Event()
                 await self._no_links.wait()
-        assert self._zone_scope is not None, "a network that does not run cannot be moved"
+        assert self._zone_scope is not None, "the network must be running to change zones"
         self._zone_entered = trio.Event()
         self._zone_scope.cancel()
         await self._zone_entered.wait()
@@ -189,8 +189,8 @@ class Network:
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise LocalError(
-                    f"{listen} is taken by another program; nothing was started. Choose another --listen, or port 0 "
-                    f"for any that is free"
+                    f"{listen} is in use by another program; nothing was started. Choose another --listen, or port 0 "
+                    "for any free port"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
         if listen.is_wildcard and (ipv6 := await listen_ipv6(transport, "::", bound.port, self.report)):
@@ -216,7 +216,7 @@ class Network:
             pass  # A port monitor.
         except (PeerError, trio.TooSlowError) as error:
             self.refused += 1
-            reason = "the handshake took too long" if isinstance(error, trio.TooSlowError) else str(error)
+            reason = "the handshake timed out" if isinstance(error, trio.TooSlowError) else str(error)
             self.report(f"a connection was refused: {reason}")
         finally:
             if link is not None:
@@ -257,7 +257,7 @@ class Network:
         """Perform the handshake and return the peer's certificate and instance id."""
         if not dialled and self._handshakes.add(scope):
             self.refused += 1
-            self.report("a connection was refused: too many handshakes at once, and this one took longest")
+            self.report("a connection was refused: too many concurrent handshakes, so the oldest was dropped")
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 if not dialled:

@@ -137,7 +137,7 @@ class Prober:
         try:
             result = self._attempt(host, port, [])
         except TimeoutError:
-            detail = "the port opens, but the handshake gets no answer (another program, or large packets are lost)"
+            detail = "the port is open, but the handshake timed out (another program, or large packets are lost)"
             return ProbeResult(ProbeVerdict.STALLED, detail)
         return (
             ProbeResult(ProbeVerdict.STALLED, _LARGE_PACKETS_LOST) if result.verdict is ProbeVerdict.PARTIAL else result
@@ -165,7 +165,7 @@ class Prober:
                     ProbeVerdict.OTHER_EVENT, "its certificate belongs to another event or another program"
                 )
             except OSError as error:
-                detail = f"another program answers there, not a tapmesh device ({getattr(error, 'reason', error)})"
+                detail = f"another program is listening there, not a tapmesh device ({getattr(error, 'reason', error)})"
                 return ProbeResult(ProbeVerdict.OTHER_PROGRAM, detail)
             with self._locks.setdefault(peer.serial, threading.Lock()):
                 return self._test_peer(connection, peer)
@@ -183,10 +183,12 @@ class Prober:
         try:
             return self._exchange(connection, peer)
         except TimeoutError:
-            return ProbeResult(ProbeVerdict.STALLED, f"{peer.name} stops answering: {_LARGE_PACKETS_LOST}")
+            return ProbeResult(ProbeVerdict.STALLED, f"{peer.name} stopped responding: {_LARGE_PACKETS_LOST}")
         except (PeerError, OSError) as error:
             if ENOUGH_LINKS in str(error):
-                return ProbeResult(ProbeVerdict.PARTIAL, f"{peer.name} has no free link: only the handshake was tested")
+                return ProbeResult(
+                    ProbeVerdict.PARTIAL, f"{peer.name} is at its connection limit: only the handshake was tested"
+                )
             return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} ended the link: {error}")
 
     def _check_certificate(self, peer: DeviceCertificate) -> ProbeResult | None:
@@ -203,7 +205,7 @@ class Prober:
     def _exchange(self, connection: _Connection, peer: DeviceCertificate) -> ProbeResult:
         messages = connection.messages(Session(self.identity.root.venue_id))
         hello = next(messages)
-        assert isinstance(hello, Hello), "a session accepts nothing else first"
+        assert isinstance(hello, Hello), "the first message of a session must be Hello"
         zone = hello.zone if self.zone is None else self.zone
         # A courier is in one zone at a time, so only a gateway links across zones.
         own_roles, peer_roles = (device.roles - {Role.COURIER} for device in (self.identity.certificate, peer))

@@ -131,7 +131,7 @@ def peer_certificate(stream: trio.SSLStream[_Stream], root: VenueRoot) -> Device
     """Return the peer's validated certificate after the handshake, or raise :class:`PeerError`."""
     der = stream.getpeercert(binary_form=True)
     if not isinstance(der, bytes):
-        raise NoPeerCertificate("the other end of the link showed no certificate")
+        raise NoPeerCertificate("the peer presented no certificate")
     return parse_device_certificate(der, root)
 
 
@@ -151,8 +151,8 @@ def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path)
         context.load_cert_chain(certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(
-            f"the device's certificate and link key in {certificate_path.parent} do not belong together ({error}); "
-            f"restore the device's own files, or enrol it again"
+            f"the device's certificate and link key in {certificate_path.parent} do not match ({error}); restore the "
+            "device's own files, or enrol it again"
         ) from error
 
 
@@ -160,12 +160,12 @@ def _describe_failure(error: trio.BrokenResourceError) -> str:
     cause = error.__cause__
     match cause:
         case ssl.SSLCertVerificationError():
-            return f"the other end's certificate is not of this venue ({cause.verify_message})"
+            return f"the peer's certificate was not issued by this venue ({cause.verify_message})"
         case ssl.SSLEOFError() | ssl.SSLZeroReturnError():
-            return "the connection broke during the handshake"
+            return "the connection was lost during the handshake"
         case ssl.SSLError():
-            return f"TLS was refused ({cause.reason or cause})"
+            return f"TLS negotiation failed ({cause.reason or cause})"
         case None:
-            return "the connection broke during the handshake"
+            return "the connection was lost during the handshake"
         case _:
-            return f"the connection broke during the handshake ({cause})"
+            return f"the connection was lost during the handshake ({cause})"

@@ -146,7 +146,7 @@ class Authority:
     def sign_request(self, request: EnrolmentRequest, roles: frozenset[Role]) -> DeviceCertificate:
         """Issue a certificate and add it to the registry, or raise `LocalError` without signing."""
         if not roles:
-            raise NoRoles("give the device at least one role: without one it is let in and may do nothing")
+            raise NoRoles("a device needs at least one role")
         self.require_up_to_date()
         with self._lock():
             check_not_issued(request, self.issued(), self.active_devices())
@@ -173,9 +173,7 @@ class Authority:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError as error:
-            raise AuthorityBusy(
-                "another command is signing with this authority: run this one again after it"
-            ) from error
+            raise AuthorityBusy("another command is using this authority: try again when it has finished") from error
         finally:
             os.close(descriptor)
 
@@ -200,15 +198,15 @@ def check_not_issued(
     for certificate in issued:
         if {request.link_key, request.log_key} & {certificate.link_key, certificate.log_key}:
             raise KeyTaken(
-                f"{certificate.name!r} ({certificate.fingerprint}) was enrolled with a key of this request. A device "
-                f"that is enrolled stays so; to enrol the hardware again, make new keys in a new directory."
+                f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled with a key in this request. To "
+                "enrol the same hardware again, generate new keys in a new directory."
             )
     for certificate in active:
         if same_device_name(request.name, certificate.name):
             raise NameTaken(
-                f"{certificate.name!r} ({certificate.fingerprint}) is enrolled under that name already, and two "
-                f"devices of one name could not be told apart on a receipt. Choose another name. If that device is "
-                f"gone for good, 'tapmesh venue retire' frees its name."
+                f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled under that name. Names must be "
+                "unique, because they identify devices on receipts. Choose another name or, if that device is "
+                "permanently gone, free its name with 'tapmesh venue retire'."
             )
 
 
@@ -228,13 +226,13 @@ def open_authority(directory: Path) -> Authority:
     """Open `DIR/authority`, or raise :class:`NoAuthority`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
     if not (directory / ROOT_KEY_FILE).exists():
         raise NoAuthority(
-            f"there is no authority in {directory}; give the directory that 'tapmesh venue init' made (--venue)"
+            f"there is no authority in {directory}; set --venue to the directory created by 'tapmesh venue init'"
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     key = load_private_key(directory / ROOT_KEY_FILE)
     if key.public_key().public_bytes_raw() != root.public_key:
         raise CannotRead(
-            f"{directory} holds the key and the root certificate of two different events; restore its files"
+            f"the key and the root certificate in {directory} belong to different events; restore them from a backup"
         )
     return Authority(directory, root, key)
 

@@ -105,7 +105,7 @@ class JoinOffice:
             ):
                 self._write_sheet([join.JoinSheetLine(record.place, None, None)])
                 return
-        raise NoCode(f"there is no open code for {name!r}; 'tapmesh venue codes' lists them. Nothing was changed")
+        raise NoCode(f"there is no unused code for {name!r}; 'tapmesh venue codes' lists them. Nothing was changed")
 
     def void_codes(self, name: str) -> None:
         """Void every code for a name. A used code would otherwise become valid again when the name is released."""
@@ -139,11 +139,15 @@ class JoinOffice:
         numbers = [int(path.stem) for path in directory.glob("[0-9]*.cbor")]
         number = max(numbers, default=0) + 1
         if number > JOIN_SHEETS_MAX:
-            raise TooManySheets(f"{JOIN_SHEETS_MAX} lists of codes were made for this event; no code was made")
+            raise TooManySheets(
+                f"this event has reached the limit of {JOIN_SHEETS_MAX} join code sheets; no codes were created"
+            )
         try:
             write_new_file(directory / f"{number:04}.cbor", join.encode_sheet(records), private=True)
         except AlreadyExists as error:
-            raise LocalError("another command made codes at this moment; none was made here: run it again") from error
+            raise LocalError(
+                "another command was creating codes at the same time; no codes were created. Try again"
+            ) from error
 
 
 def open_office(venue: Path) -> JoinOffice:

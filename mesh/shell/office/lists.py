@@ -33,9 +33,11 @@ from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_numbe
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000
 """The number of four-digit PINs without a leading zero."""
-_PRICES_TOO_LARGE: Final = "the names and categories are too long together: nothing was published. Shorten them"
-_STAFF_TOO_LARGE: Final = "the names are too long together: nothing was published. Shorten them"
-_DELIVERY_TOO_LARGE: Final = "the names of the bars are too long together: nothing was recorded. Split the list in two"
+_PRICES_TOO_LARGE: Final = (
+    "the product names and categories exceed the total size limit; nothing was published. Shorten them"
+)
+_STAFF_TOO_LARGE: Final = "the names exceed the total size limit; nothing was published. Shorten them"
+_DELIVERY_TOO_LARGE: Final = "the bar names exceed the total size limit; nothing was recorded. Split the list in two"
 
 
 class ListRejected(LocalError):
@@ -196,8 +198,8 @@ async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int]
             if available + quantity < 0:
                 name = product_name(catalogue, product)
                 raise ListRejected(
-                    f"{-quantity} {name} cannot be moved away from {bar}: {available} were delivered there. Nothing "
-                    f"was recorded: correct the list and give it again"
+                    f"cannot remove {-quantity} {name} from {bar}: only {available} were delivered there. Nothing was "
+                    "recorded: correct the list and try again"
                 )
         body = Delivery(quantities, max(repeats, default=-1) + 1).encode()
         await _publish(device, Kind.STOCK, body, _DELIVERY_TOO_LARGE)
@@ -225,8 +227,8 @@ async def make_vouchers(venue: Path, count: int, face_value: str) -> VoucherBatc
         key = None if document is None else device.views.card_mac_key(document)
     if document is None or key is None:
         raise NoVoucherKey(
-            "this event was made before there were vouchers, and its registers have no key for them: no file was "
-            "written. See 'tapmesh venue edit --allow-ntag', which gives them one"
+            "this event predates voucher support, so its registers have no voucher key; no file was written. See "
+            "'tapmesh venue edit --allow-ntag', which creates the key"
         )
     value_minor = document.currency.parse(face_value)
     first = secrets.randbelow(10**SERIAL_DIGITS - count + 1)

@@ -128,7 +128,7 @@ def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertifica
     if target.serial == manager.serial:
         raise CannotRemoveOwnManager(
             f"{target.name!r} is the manager that publishes this authority's decisions, so it cannot revoke itself; "
-            f"nothing was signed. If its keys are lost, keep the authority's directory and make another manager first"
+            "nothing was signed. If its keys are lost, keep the authority's directory and enrol another manager first"
         )
 
 
@@ -199,17 +199,17 @@ def _resolve_device(authority: Authority, venue: Path, query: str, request: Cuto
     found = find_device(authority, query)
     if not found:
         raise NotIssued(
-            f"no device called {query!r} is enrolled in {venue}, as far as it knows; 'tapmesh venue show' lists those "
-            f"that are. If this office was restored from a backup, sync it with a running device: 'tapmesh venue "
-            f"publish --venue {venue}'. Nothing was changed"
+            f"no device named {query!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices. If this "
+            "office was restored from a backup, sync it with a running device: 'tapmesh venue publish --venue "
+            f"{venue}'. Nothing was changed"
         )
     active = {holder.serial for holder in authority.active_devices()}
     by_fingerprint = {certificate.fingerprint: certificate for certificate in found}
     active_matches = {certificate.fingerprint for certificate in found if certificate.serial in active}
     if len(by_fingerprint) > 1 and (request is not None or len(active_matches) > 1):
-        now = "have that name now" if len(active_matches) > 1 else "were called that"
+        now = "are named" if len(active_matches) > 1 else "were named"
         raise AmbiguousDeviceName(
-            f"{len(by_fingerprint)} devices {now}, {query!r}; nothing was signed. Select one by its fingerprint (the "
+            f"{len(by_fingerprint)} devices {now} {query!r}; nothing was signed. Select one by its fingerprint (the "
             f"active device is listed first): {', '.join(by_fingerprint)}"
         )
     return found[0]
@@ -235,7 +235,7 @@ def _sign(authority: Authority, serial: int, last: int, cutoff: Mapping[bytes, P
         number += 1 + secrets.randbelow(_GAP_MAX)
     if number > REVOCATION_NUMBER_MAX:
         raise RevocationNumbersExhausted(
-            "this device's statements have used up their numbers; it stays revoked as it is"
+            "this device has reached the limit of revocation statements; its current revocation stays in effect"
         )
     body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)
     statement = parse_revocation(body, authority.root)
@@ -266,7 +266,9 @@ async def _build_cutoff(
             while others and len(cutoff) > REVOCATION_CUT_LOGS_MAX:
                 left_out += cutoff.pop(others.pop().log_id).seq > 0
             if len(cutoff) > REVOCATION_CUT_LOGS_MAX:
-                raise BadCutoffPosition(f"a cutoff names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
+                raise BadCutoffPosition(
+                    f"a cutoff can cover at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed"
+                )
             return cutoff, left_out
 
 
@@ -309,8 +311,8 @@ async def _resolve_position(
     if len(found) != 1:
         many = "no log" if not found else "more than one log"
         raise BadCutoffPosition(
-            f"{position.log!r} matches {many} of {certificate.name!r} that this office holds; nothing was signed. Give "
-            f"more digits, or sync the manager with a device that has the log"
+            f"{position.log!r} matches {many} of {certificate.name!r} stored at this office; nothing was signed. Give "
+            "more digits, or sync the manager with a device that has the log"
         )
     (log_id,) = found
     entries = await device.read_entry(log_id, position.seq) if log_id in logs else []
@@ -318,10 +320,10 @@ async def _resolve_position(
     if not ids and len(position.id) == 2 * ID_BYTES:
         return log_id, Position(position.seq, bytes.fromhex(position.id))
     if len(ids) != 1:
-        choice = ", ".join(identifier.hex() for identifier in ids) or "none is held"
+        choice = ", ".join(identifier.hex() for identifier in ids) or "none is stored"
         raise BadCutoffPosition(
-            f"{position} does not name one entry ({choice}); nothing was signed. Where the log forked, say which one: "
-            f"LOG:SEQ:ID"
+            f"{position} does not identify exactly one entry ({choice}); nothing was signed. If the log forked, select "
+            "an entry with LOG:SEQ:ID"
         )
     return log_id, Position(position.seq, ids[0])
 

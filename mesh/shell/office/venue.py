@@ -124,7 +124,7 @@ async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, by
     for certificate in authority.active_devices():
         if certificate.name == name:
             return certificate, await _build_response(venue, authority, certificate)
-    raise NotIssued(f"no device called {name!r} is enrolled in {venue}; 'tapmesh venue show' lists those that are")
+    raise NotIssued(f"no device named {name!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices")
 
 
 async def _build_response(venue: Path, authority: Authority, certificate: DeviceCertificate) -> bytes:
@@ -161,7 +161,7 @@ async def allow_small_chips(venue: Path) -> VenueConfig:
     """Add the MAC key for NTAG wristbands to an older configuration and return that, or raise :class:`HasMacKey`."""
     document = await edit_document(venue, ConfigEdit())
     if document.takes_small_chips:
-        raise HasMacKey(f"{document.name} takes NTAG wristbands already; its key stays as it is")
+        raise HasMacKey(f"{document.name} already accepts NTAG wristbands; its key was not changed")
     return await edit_document(venue, ConfigEdit(card_mac_key=secrets.token_bytes(CARD_MAC_KEY_BYTES)))
 
 
@@ -169,17 +169,17 @@ async def upgrade_rules(venue: Path) -> None:
     """Switch to the newest accounting rules. Raises :class:`HasRules` or :class:`OlderDevices`."""
     document = await edit_document(venue, ConfigEdit())
     if document.rules >= RULES_LATEST:
-        raise HasRules(f"{document.name} uses these rules already; nothing was changed")
+        raise HasRules(f"{document.name} already uses these rules; nothing was changed")
     active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     async with open_manager(venue) as device:
         outdated = device.views.rules.behind(active, RULES_LATEST)
     if outdated:
         names = ", ".join(certificate.name for certificate in outdated)
         raise OlderDevices(
-            f"not known to have this version: {names}. They would keep using the old accounting rules, so nothing was "
-            f"changed. Update each, and a gateway's settlement service too. Start them, sync this office with them "
-            f"('tapmesh venue publish'), then try again. For a device that is permanently gone, run 'tapmesh venue "
-            f"retire'"
+            f"these devices are not known to run this version: {names}. They would keep using the old accounting "
+            "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them, "
+            "sync this office with them ('tapmesh venue publish'), then try again. For a device that is permanently "
+            "gone, run 'tapmesh venue retire'"
         )
     await edit_document(venue, ConfigEdit(rules=RULES_LATEST))
 

@@ -27,8 +27,8 @@ class DeviceDirectory(click.Path[Path]):
         if not os.access(directory, os.R_OK | os.X_OK):
             user = _user_name(os.geteuid())
             self.fail(
-                f"{directory} belongs to {owner}, and this command runs as {user}. Run it as {owner}, or hand the "
-                f"device over: 'sudo chown -R {user} {directory}'. Nothing was changed",
+                f"{directory} belongs to {owner}, but this command runs as {user}. Run it as {owner}, or change the "
+                f"owner: 'sudo chown -R {user} {directory}'. Nothing was changed",
                 param,
                 ctx,
             )

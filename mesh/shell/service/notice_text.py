@@ -45,7 +45,7 @@ def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) ->
             output.emit("parted", f"link to {peer.name} ended: {reason}", peer=peer.name, reason=reason)
         case notices.PeerInSync(peer, seconds):
             milliseconds = round(seconds * 1000, 1)
-            text = f"in step with {peer.name} after {milliseconds:.0f} ms: both hold {device.entries_held} entries"
+            text = f"in step with {peer.name} after {milliseconds:.0f} ms: both store {device.entries_held} entries"
             output.emit("in_step", text, peer=peer.name, ms=milliseconds, entries=device.entries_held)
         case notices.OperatorNote(text):
             output.emit("note", text, text=text)
@@ -97,7 +97,7 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
     taps = verify_proof(notice.case, device.root).taps
     places = " and ".join(_describe_tap(tap, amount) for tap in taps)
     text = (
-        f"DOUBLE SPEND of card {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
+        f"DOUBLE SPEND of wristband {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
         f"{places}. The wristband is now blocked here; both bars are paid"
     )
     output.emit(

@@ -106,7 +106,9 @@ class EndpointType(click.ParamType[Endpoint]):
         if host.startswith("[") and host.endswith("]"):
             host = host[1:-1]
         if not host or not port.isdecimal() or int(port) > 65_535:
-            self.fail(f"{value!r} is not an address: write it like 192.0.2.7:7400 or [2001:db8::7]:7400", param, ctx)
+            self.fail(
+                f"invalid address {value!r}: expected a form such as 192.0.2.7:7400 or [2001:db8::7]:7400", param, ctx
+            )
         return Endpoint(host, int(port))
 
 
@@ -115,12 +117,14 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
     endpoint = EndpointType()
     directory = DeviceDirectory()
     decorators = (
-        click.option("--dir", "directory", type=directory, required=True, help="The device's directory."),
-        click.option("--zone", help="The bar area this device is in; may be left out where the venue has only one."),
+        click.option("--dir", "directory", type=directory, required=True, help="Device directory."),
+        click.option("--zone", help="Zone (bar area) of this device; optional if the venue has only one."),
         click.option(
             "--listen", type=endpoint, help="Address to listen on [default: any port, on --interface or on all]."
         ),
-        click.option("--peer", "peers", type=endpoint, multiple=True, help="Dial this address too; repeatable."),
+        click.option(
+            "--peer", "peers", type=endpoint, multiple=True, help="Also connect to this peer address; repeatable."
+        ),
         click.option(
             "--network/--no-network", default=True, help="Connect to other devices of the venue [default: yes]."
         ),
@@ -333,7 +337,8 @@ def clock_warning(unix_s: float) -> str | None:
     if year >= RELEASE_YEAR:
         return None
     return (
-        f"this device's clock shows the year {year}: times it writes are wrong until it is set; money is not affected"
+        f"this device's clock shows the year {year}: timestamps will be wrong until the clock is set; money is not "
+        "affected"
     )
 
 
@@ -345,14 +350,14 @@ def _choose_zone(device: Device, requested: str | None, output: Output) -> None:
     elif len(zones) == 1:
         device.node.zone = zones[0]
     else:
-        choice = f"the venue has {', '.join(zones)}" if zones else "this device has no venue configuration yet"
+        choice = f"available zones: {', '.join(zones)}" if zones else "this device has no venue configuration yet"
         raise UnknownZone(f"no zone is configured for this device. Pass --zone NAME ({choice}); nothing was started")
 
 
 def check_zone(device: Device, zone: str, output: Output) -> None:
     """Raise :class:`UnknownZone` for an invalid name, and warn about a zone that the venue does not define."""
     if not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
-        raise UnknownZone(f"a zone's name has 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
+        raise UnknownZone(f"a zone name must have 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
     zones = _zones(device)
     if zones and zone not in zones:
         text = (

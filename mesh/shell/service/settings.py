@@ -48,11 +48,11 @@ class BadSettings(LocalError):
 class SettingType(Enum):
     """The type of a setting. Values are used in error messages."""
 
-    TEXT = "a text in quotes"
+    TEXT = "a quoted string"
     YES_NO = "true or false"
-    ADDRESS = 'an address in quotes, like "192.0.2.7:7400"'
+    ADDRESS = 'a quoted address, like "192.0.2.7:7400"'
     ADDRESSES = 'a list of addresses, like ["192.0.2.7:7400"]'
-    TEXTS = "a text in quotes, or a list of them"
+    TEXTS = "a quoted string or a list of strings"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,29 +70,23 @@ class SettingSpec:
 
 
 SETTING_SPECS: Final = (
-    SettingSpec("zone", "zone", SettingType.TEXT, "the bar area this device is in"),
-    SettingSpec("listen", "listen", SettingType.ADDRESS, "where to listen"),
-    SettingSpec("peer", "peers", SettingType.ADDRESSES, "addresses to dial, where devices cannot find each other"),
+    SettingSpec("zone", "zone", SettingType.TEXT, "zone (bar area) of this device"),
+    SettingSpec("listen", "listen", SettingType.ADDRESS, "address to listen on"),
+    SettingSpec("peer", "peers", SettingType.ADDRESSES, "peer addresses, for networks without discovery"),
     SettingSpec("network", "network", SettingType.YES_NO, "connect to other devices; off for a standalone stall"),
     SettingSpec("mdns", "mdns", SettingType.YES_NO, "find other devices on the local network"),
     SettingSpec("interface", "interface", SettingType.TEXT, "use only the network interface with this IPv4 address"),
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
-    SettingSpec("device", "device_path", SettingType.TEXT, "the NFC device, as nfcpy names it"),
-    SettingSpec("screen", "screen_port", SettingType.TEXT, "the port of a reader's page for this machine's browser"),
-    SettingSpec(
-        "tablets", "tablets", SettingType.ADDRESS, "the address at which tablets on the bar's network may sell too"
-    ),
-    SettingSpec(
-        "view", "fills_terminal", SettingType.YES_NO, "fill the reader's terminal with what a screen would show"
-    ),
-    SettingSpec("card_terminal", "card_terminal", SettingType.TEXT, "the card terminal's address, or 'by hand'"),
-    SettingSpec(
-        "texts", "texts", SettingType.TEXT, "the file with the venue's own language for pages, receipts and reports"
-    ),
-    SettingSpec("printer", "printer", SettingType.TEXT, "the receipt printer's address or device file"),
-    SettingSpec("phones", "phones", SettingType.ADDRESS, "where the page for staff phones is served"),
-    SettingSpec("shop", "shop_port", SettingType.TEXT, "the port where the settlement service answers the online shop"),
-    SettingSpec("patience", "patience_s", SettingType.TEXT, "the fiscal agent's response timeout in seconds"),
+    SettingSpec("device", "device_path", SettingType.TEXT, "NFC device path, in nfcpy format"),
+    SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
+    SettingSpec("tablets", "tablets", SettingType.ADDRESS, "address on which to serve the register to tablets"),
+    SettingSpec("view", "fills_terminal", SettingType.YES_NO, "show a full-screen display in the reader's terminal"),
+    SettingSpec("card_terminal", "card_terminal", SettingType.TEXT, "address of the card terminal, or 'by hand'"),
+    SettingSpec("texts", "texts", SettingType.TEXT, "translation file for pages, receipts and reports"),
+    SettingSpec("printer", "printer", SettingType.TEXT, "address or device file of the receipt printer"),
+    SettingSpec("phones", "phones", SettingType.ADDRESS, "address on which to serve the page for staff phones"),
+    SettingSpec("shop", "shop_port", SettingType.TEXT, "port of the settlement service's API for the online shop"),
+    SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )
 BY_PARAMETER: Final = {spec.parameter: spec for spec in SETTING_SPECS}
@@ -167,9 +161,11 @@ def _read(path: Path) -> dict[str, SettingValue]:
     try:
         data = tomllib.loads(decode_text(read_file(path, bytes_max=SETTINGS_BYTES_MAX, meaning="the settings")))
     except UnicodeDecodeError as error:
-        raise BadSettings(f"{path} is not text in UTF-8; nothing was started. Save it again as UTF-8") from error
+        raise BadSettings(f"{path} is not valid UTF-8; nothing was started. Save it again as UTF-8") from error
     except tomllib.TOMLDecodeError as error:
-        raise BadSettings(f"{path} is not TOML ({error}); nothing was started. Correct it or move it away") from error
+        raise BadSettings(
+            f"{path} is not valid TOML ({error}); nothing was started. Correct it or move it away"
+        ) from error
     except CannotRead as error:
         raise BadSettings(f"{error}; nothing was started") from error
     problems = [problem for key, value in data.items() for problem in _problems(key, value)]
@@ -182,8 +178,8 @@ def _problems(key: str, value: object) -> list[str]:
     spec = _BY_KEY.get(key)
     if spec is None:
         similar = difflib.get_close_matches(key, _BY_KEY, n=1)
-        hint = f"did you mean {similar[0]!r}?" if similar else f"there are {', '.join(_BY_KEY)}"
-        return [f"{key!r} is not a setting ({hint})"]
+        hint = f"did you mean {similar[0]!r}?" if similar else f"valid settings: {', '.join(_BY_KEY)}"
+        return [f"unknown setting {key!r} ({hint})"]
     if not _has_type(spec.value_type, value):
         return [f"{key!r} must be {spec.value_type.value}"]
     return []

@@ -86,8 +86,8 @@ def _listen(directory: Path) -> trio.socket.SocketType:
             raise
     except OSError as error:
         raise StatusSocketError(
-            f"'tapmesh status' cannot ask this program, because {path} cannot be made: {error.strerror}. "
-            f"Everything else works, and no money is affected"
+            f"'tapmesh status' is unavailable: cannot create {path}: {error.strerror}. Everything else works, and no "
+            "money is affected"
         ) from error
 
 
@@ -191,7 +191,7 @@ class StatusClient:
             self._socket.sendall(_REQUEST)
             line = self._read_line()
         except TimeoutError as error:
-            raise self._error("it took too long") from error
+            raise self._error("the request timed out") from error
         except OSError as error:
             raise self._error(_HUNG_UP) from error
         try:
@@ -232,7 +232,7 @@ def connect_status(directory: Path, timeout_s: float) -> Iterator[StatusClient]:
             with _address(path) as address:
                 sock.connect(address)
         except (FileNotFoundError, ConnectionRefusedError) as error:
-            raise NotRunning(f"no program runs with the device in {directory}") from error
+            raise NotRunning(f"no process is using the device in {directory}") from error
         except PermissionError as error:
             raise NoStatusResponse(
                 f"{path} belongs to another user; nothing was changed, and no money is affected. Run this command as "

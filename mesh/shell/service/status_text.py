@@ -11,7 +11,7 @@ from mesh.core.text import printable
 
 StatusDocument: TypeAlias = "dict[str, Any]"
 
-TEST_EVENT: Final = "TEST EVENT: nothing that is sold here is sold for real"
+TEST_EVENT: Final = "TEST EVENT: sales made here are not real"
 LINE_CHARS: Final = 80
 _NAME_CHARS: Final = 20
 _ZONE_CHARS: Final = 10
@@ -62,10 +62,10 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
         yield from _missing(status["missing"], status["coming"])
     else:
-        yield "peers: unknown, because no program runs with this device"
+        yield "peers: unknown, because no process is using this device"
     yield from _open_bars(status.get("open", _NO_BARS))
     for item in status.get("beyond_caps") or ():
-        yield f"BEYOND ITS CAPS: {truncate(item['device'], _NAME_CHARS)}; 'tapmesh settlement show' says more"
+        yield f"BEYOND ITS CAPS: {truncate(item['device'], _NAME_CHARS)}; see 'tapmesh settlement show'"
     for item in status.get("carried", ()):
         age = format_duration(max(0, status["unix_ms"] - item["since_ms"]) / 1000)
         authors = truncate(" and ".join(item["devices"]), 2 * _NAME_CHARS)
@@ -145,7 +145,7 @@ def _unfinished(stopped: StatusDocument) -> Iterator[str]:
     if stopped["unfinished"]:
         more = stopped["unfinished"] - _TAPS_SHOWN
         others = f"and {more:,} more; " if more > 0 else ""
-        yield f"  {others}each is settled by holding that wristband to that reader"
+        yield f"  {others}to finish a tap, present the wristband to its reader"
 
 
 def _money_at_risk(own: StatusDocument, *, running: bool) -> Iterator[str]:
@@ -159,7 +159,7 @@ def _money_at_risk(own: StatusDocument, *, running: bool) -> Iterator[str]:
         label = name + ("" if total["count"] == 1 else "s")
         yield f"on this device only: {total['count']:,} {label}, {amount}"
     if records:
-        yield f"  the oldest {format_duration(at_risk['oldest_s'])} ago; keep this device safe until they are elsewhere"
+        yield f"  the oldest {format_duration(at_risk['oldest_s'])} ago; keep this device safe until it has synced"
         if not running:
             yield "  (start its program: replicas are counted only after peers confirm them)"
     yield from _replicas(own["logs"])

@@ -28,9 +28,9 @@ def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
     marker = path.with_name(path.name + MARKER_SUFFIX)
     if marker.exists() and is_missing_or_empty(path):
         raise StoreMissing(
-            f"{path} is gone or empty, though this device has sold or signed before. It holds every sale that has not "
-            f"reached another device yet: restore it together with its -wal file. If it is lost for good, delete "
-            f"{marker.name}: the device then starts with an empty store, and its replicated sales stay valid"
+            f"{path} is missing or empty, although this device has sold or signed before. It contains every sale that "
+            "has not reached another device yet: restore it together with its -wal file. If it is permanently lost, "
+            f"delete {marker.name}: the device then starts with an empty store, and its replicated sales stay valid"
         )
     with explain_own_damage(path):
         store = BatchStore(path, Durability.POWER_CUT, vfs=vfs)
@@ -68,8 +68,8 @@ def explain_replica_damage(path: Path) -> Iterator[None]:
         yield
     except StoreDamaged as error:
         raise StoreDamaged(
-            f"{error}. Nothing that this device sold is in it, and no sale is lost here. To continue selling, run "
-            f"'tapmesh device set-aside --dir {path.parent}' and start again: it keeps all that can be read, and the "
-            f"other devices send the rest. Keep the quarantined file until the venue is settled: it may hold the only "
-            f"copy of what a lost device sold"
+            f"{error}. The file contains none of this device's own sales. To continue selling, run 'tapmesh device "
+            f"set-aside --dir {path.parent}' and restart: readable entries are salvaged, and the rest are synced from "
+            "other devices. Keep the quarantined file until the venue is settled: it may contain the only copy of a "
+            "lost device's sales"
         ) from error

@@ -102,7 +102,7 @@ def _load_revocations(device: LoadTarget, own: LoadableStore) -> list[Effect]:
             effects += device.node.restore_revocation(body)
         except PeerError as error:
             raise StoreDamaged(
-                f"{own.path}: a stored revocation is invalid ({error}); the file was left as it is"
+                f"{own.path}: a stored revocation is invalid ({error}); the file was not modified"
             ) from error
     return effects
 
@@ -120,7 +120,7 @@ def _load_log(device: LoadTarget, store: LoadableStore, log: StoredLog, *, is_ow
                 effects += device.node.restore_control(batch)
     except PeerError as error:
         raise StoreDamaged(
-            f"{store.path}: log {log.log_id.hex()} is corrupt ({error}); the file was left as it is"
+            f"{store.path}: log {log.log_id.hex()} is corrupt ({error}); the file was not modified"
         ) from error
     return effects
 
@@ -208,7 +208,7 @@ def _load_proofs(device: LoadTarget, own: LoadableStore, effects: list[Effect]) 
             proof = verify_proof(body, device.root)
         except PeerError as error:
             raise StoreDamaged(
-                f"{own.path}: a stored double-spend proof is invalid ({error}); the file was left as it is"
+                f"{own.path}: a stored double-spend proof is invalid ({error}); the file was not modified"
             ) from error
         proofs.append(proof)
         for tap in proof.taps:

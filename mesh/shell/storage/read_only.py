@@ -193,7 +193,7 @@ def inspect_directory(directory: Path) -> StoreInspector:
     """Return an inspector for a directory that has the venue's root certificate and at least one store."""
     if not any((directory / name).exists() for name in STORE_FILES):
         raise NotFoundInStore(
-            f"{directory} holds no store: it is not a device's directory, or the device was never started"
+            f"no store found in {directory}: it is not a device directory, or the device was never started"
         )
     return StoreInspector(
         parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate")), directory
@@ -204,7 +204,7 @@ def find_log(logs: list[InspectedLog], prefix: str) -> InspectedLog:
     """Return the only log whose id starts with the hexadecimal `prefix`, or raise :class:`NotFoundInStore`."""
     found = [log for log in logs if log.log_id.hex().startswith(prefix.lower())]
     if not found:
-        raise NotFoundInStore(f"no log here begins with {prefix!r}; 'tapmesh log ls' lists them")
+        raise NotFoundInStore(f"no log id begins with {prefix!r}; 'tapmesh log ls' lists them")
     if len({log.log_id for log in found}) > 1:
         names = ", ".join(sorted(log.log_id.hex() for log in found))
         raise NotFoundInStore(f"several logs begin with {prefix!r}: {names}; give more digits")

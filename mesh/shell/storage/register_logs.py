@@ -106,8 +106,8 @@ def read_journals(directory: Path, name: str | None) -> RegisterJournals:
             ", ".join(sorted({repr(seller.name) for seller in sellers.values() if seller.roles & SELLING})) or "none"
         )
         raise UnknownRegister(
-            f"no log of a register called {name!r} is stored in {directory} (there are {known}). If it has made "
-            f"sales, they have not been replicated here yet: run this on the register itself"
+            f"no log of a register named {name!r} is stored in {directory} (known registers: {known}). If it has made "
+            "sales, they have not been replicated here yet: run this on the register itself"
         )
     journals = tuple(
         _read_journal(inspector, seller, by_device[seller.serial], trust)

@@ -4,7 +4,7 @@ One task writes the queue with group commits. When the queue is full, links stop
 applies backpressure. Reads use a separate connection, and wait for earlier writes to commit.
 
 A commit survives a process crash but not a power cut. Commits are synced at most once per `REPLICA_SYNC_S`, and only
-then reported as durable (docs/adr/0033-copies-and-receipts.md).
+then reported as durable (docs/adr/0033).
 """
 
 from __future__ import annotations

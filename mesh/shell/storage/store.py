@@ -188,7 +188,9 @@ class BatchStore:
             try:
                 return entry_id(split_batch(count, blob)[0])
             except PeerError as error:
-                raise StoreDamaged(f"{self.path} contains a malformed batch ({error}); it was left as it is") from error
+                raise StoreDamaged(
+                    f"{self.path} contains a malformed batch ({error}); the file was not modified"
+                ) from error
         return None
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
@@ -221,9 +223,7 @@ class BatchStore:
         while segment.first_seq <= segment.last_seq:
             chunk = self.read_batch(log_id, segment)
             if chunk is None:
-                raise StoreDamaged(
-                    f"{self.path}: log {log_id.hex()} lacks seq {segment.first_seq}, which it should hold"
-                )
+                raise StoreDamaged(f"{self.path}: log {log_id.hex()} is missing the entry at seq {segment.first_seq}")
             entries += split_batch(chunk.count, chunk.blob)
             segment = Segment(segment.branch, chunk.next_seq, segment.last_seq)
         return entries

@@ -54,11 +54,11 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except (apsw.CorruptError, apsw.NotADBError) as error:
-        raise StoreDamaged(f"{path} cannot be opened as a store ({error}); it was left as it is") from error
+        raise StoreDamaged(f"{path} cannot be opened as a store ({error}); the file was not modified") from error
     except apsw.Error as error:
         raise StorageError(
-            f"{path} cannot be opened ({error}). That is no sign of damage: nothing that it holds was lost. Check the "
-            f"disk, its free space and its permissions, then start again"
+            f"cannot open {path} ({error}). This does not indicate corruption or data loss. Check the disk, its free "
+            "space and its permissions, then restart"
         ) from error
 
 
@@ -94,7 +94,7 @@ class StoreFile:
             self._check_format()
         mode = self.db.execute("PRAGMA journal_mode=wal").fetchall()
         if mode != [("wal",)]:
-            raise StorageError(f"{self.path}: this file system does not allow a write-ahead log ({mode[0][0]})")
+            raise StorageError(f"{self.path}: this file system does not support a write-ahead log ({mode[0][0]})")
         self.db.execute(f"PRAGMA synchronous={synchronous}")
         self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
         # A failed commit may have left unsynced pages. Make them durable before anything relies on them.
@@ -113,9 +113,12 @@ class StoreFile:
         application = self.db.execute("PRAGMA application_id").fetchone()
         ((version,),) = self.db.execute("PRAGMA user_version").fetchall()
         if application != (APPLICATION_ID,):
-            raise StoreDamaged(f"{self.path} is not a store of this program; it was left as it is")
+            raise StoreDamaged(f"{self.path} is not a tapmesh store; the file was not modified")
         if version != SCHEMA_VERSION:
-            raise StoreDamaged(f"{self.path} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
+            raise StoreDamaged(
+                f"{self.path} has schema version {version}, but this program requires {SCHEMA_VERSION}; the file was "
+                "not modified"
+            )
 
     def sync(self) -> None:
         """Make all earlier commits survive a power cut, or raise :class:`StorageError`.
@@ -128,21 +131,21 @@ class StoreFile:
                 self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
             self.db.execute("PRAGMA synchronous=NORMAL")
         except apsw.Error as error:
-            raise StorageError(f"{self.path}: the disk refused a write ({error}); check the disk") from error
+            raise StorageError(f"{self.path}: disk write failed ({error}); check the disk") from error
 
     def check(self) -> None:
         """Run SQLite's quick check, which reads the whole file. Raises :class:`StoreDamaged`."""
         faults = [row[0] for row in self.read("PRAGMA quick_check(3)") if row[0] != "ok"]
         if faults:
-            raise StoreDamaged(f"{self.path} is damaged ({'; '.join(map(str, faults))}); it was left as it is")
+            raise StoreDamaged(f"{self.path} is damaged ({'; '.join(map(str, faults))}); the file was not modified")
 
     def close(self) -> None:
         try:
             self.db.close()
         except apsw.Error as error:
             raise StorageError(
-                f"{self.path} could not be closed ({error}). What was committed is on the disk; the store is checked "
-                f"when this program starts again"
+                f"cannot close {self.path} ({error}). Committed data is safe; the store will be checked at the next "
+                "start"
             ) from error
 
     @contextmanager
@@ -154,7 +157,7 @@ class StoreFile:
         """
         if self._failed:
             raise StorageError(
-                f"{self.path}: an earlier write failed, so this program writes nothing more and is ending"
+                f"{self.path}: an earlier write failed, so the store accepts no more writes and the program is exiting"
             )
         try:
             self.db.execute("BEGIN IMMEDIATE")
@@ -168,8 +171,8 @@ class StoreFile:
         except apsw.Error as error:
             self._failed = True
             raise StorageError(
-                f"{self.path}: the disk refused a write ({error}). Nothing that was shown as done is lost; this "
-                f"program ends now and checks the store when it starts again"
+                f"{self.path}: disk write failed ({error}). Confirmed transactions are safe. The program is exiting "
+                "and will check the store at the next start"
             ) from error
 
     def read(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
@@ -177,6 +180,6 @@ class StoreFile:
         try:
             yield from self.db.execute(sql, tuple(values))
         except (apsw.CorruptError, apsw.NotADBError) as error:
-            raise StoreDamaged(f"{self.path} is damaged ({error}); it was left as it is") from error
+            raise StoreDamaged(f"{self.path} is damaged ({error}); the file was not modified") from error
         except apsw.Error as error:
-            raise StorageError(f"{self.path}: the disk refused a read ({error}); check the disk") from error
+            raise StorageError(f"{self.path}: disk read failed ({error}); check the disk") from error

@@ -106,7 +106,7 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
     paths = [path / name for name in STORE_FILES if (path / name).exists()] if path.is_dir() else [path]
     if not paths or not path.exists():
         raise NotFoundInStore(
-            f"{path} holds no store: give a device's directory, or a copy of its own.db or replica.db"
+            f"no store found at {path}: pass a device directory, or a copy of its own.db or replica.db"
         )
     report, cutoffs = VerificationReport(), CutoffChecker(root)
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:
@@ -125,7 +125,7 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
 def _cutoff_finding(found: LogPastCutoff) -> StoreFinding:
     first = 0 if found.trusted_to is None else found.trusted_to + 1
     counted = "no entry of this log is valid" if first == 0 else f"this log is valid only up to seq {found.trusted_to}"
-    text = f"REVOKED: {counted}; what follows, up to seq {found.last_seq}, is kept, and its bar is paid"
+    text = f"REVOKED: {counted}; later entries, up to seq {found.last_seq}, are kept and the bar is paid"
     return StoreFinding(found.file, found.log_id, found.device, first, Blame.AUTHOR, text)
 
 
@@ -139,7 +139,7 @@ def _verify_file(
     def in_file(text: str) -> StoreFinding:
         return StoreFinding(rows.path.name, None, None, None, Blame.FILE, text)
 
-    faults = [in_file(f"SQLite finds: {fault}") for fault in rows.integrity_errors()]
+    faults = [in_file(f"SQLite integrity check: {fault}") for fault in rows.integrity_errors()]
     total = rows.count_entries()
     locations = rows.batch_locations()
     for log in rows.logs():
@@ -148,7 +148,7 @@ def _verify_file(
         _walk_log(walk, locations.pop(log.number, []))
         report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
     for number, orphans in locations.items():
-        faults.append(in_file(f"{len(orphans)} batches belong to log {number} of the file, which is not there"))
+        faults.append(in_file(f"{len(orphans)} batches refer to log number {number}, which is missing from the file"))
     for _digest, body in rows.evidence():
         try:
             verify_proof(body, cutoffs.root)

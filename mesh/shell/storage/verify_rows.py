@@ -190,12 +190,12 @@ def open_rows(path: Path) -> RowReader:
         version = connection.execute("PRAGMA user_version").fetchone()
     except apsw.Error as error:
         raise CannotOpen(
-            f"{path} cannot be opened as a store ({error}). Nothing was changed. If it is a copy on a medium that "
-            f"cannot be written to, copy it, with the -wal file beside it, to one that can"
+            f"{path} cannot be opened as a store ({error}). Nothing was changed. If it is on a read-only disk, copy it "
+            "and its -wal file to a writable one"
         ) from error
     if application != (APPLICATION_ID,) or version != (SCHEMA_VERSION,):
         connection.close()
-        raise CannotOpen(f"{path} is not a store that this program reads; nothing was changed")
+        raise CannotOpen(f"{path} is not a supported tapmesh store; nothing was changed")
     return RowReader(path, connection, is_immutable)
 
 

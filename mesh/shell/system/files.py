@@ -46,7 +46,7 @@ def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
             partial.unlink(missing_ok=True)
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyExists(f"{path} is there already and was not touched; move it away if it is not needed") from error
+        raise AlreadyExists(f"{path} already exists and was not modified; move it away if it is not needed") from error
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; nothing was changed") from error
     except OSError as error:
@@ -71,14 +71,14 @@ def make_new_directory(path: Path, *, private: bool = True) -> None:
         path.mkdir(mode=0o700 if private else 0o755)
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyExists(f"{path} is there already and was not touched; give another directory") from error
+        raise AlreadyExists(f"{path} already exists and was not modified; choose another directory") from error
     except OSError as error:
         raise LocalError(f"{path} cannot be created: {error.strerror}; nothing was changed") from error
 
 
 def require_absent(path: Path) -> None:
     if path.exists() or path.is_symlink():
-        raise AlreadyExists(f"{path} is there already and was not touched; give another name. Nothing was done")
+        raise AlreadyExists(f"{path} already exists; choose another name. Nothing was changed")
 
 
 def rename_into_place(partial: Path, directory: Path) -> None:
@@ -88,7 +88,7 @@ def rename_into_place(partial: Path, directory: Path) -> None:
         partial.rename(directory)
         sync_directory(directory.parent)
     except OSError as error:
-        raise LocalError(f"{directory} cannot be made: {error.strerror}; nothing was changed") from error
+        raise LocalError(f"{directory} cannot be created: {error.strerror}; nothing was changed") from error
 
 
 def sync_directory(path: Path) -> None:
@@ -118,21 +118,21 @@ def _read(path: Path, bytes_max: int, meaning: str, *, private: bool) -> bytes:
     with os.fdopen(descriptor, "rb") as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode):
-            raise CannotRead(f"{meaning} should be in {path}, but that is not a plain file")
+            raise CannotRead(f"cannot read {meaning}: {path} is not a regular file")
         if private:
             _require_private(path, status, meaning)
         data = file.read(bytes_max + 1)
     if len(data) > bytes_max:
-        raise CannotRead(f"{path} is longer than {bytes_max} bytes: it is not {meaning}")
+        raise CannotRead(f"{path} exceeds {bytes_max} bytes, the size limit for {meaning}")
     return data
 
 
 def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
     mode = stat.S_IMODE(status.st_mode)
     if status.st_uid != os.geteuid():
-        raise KeyFileExposed(f"{path} ({meaning}) belongs to another user; whoever owns it can sign as this device")
+        raise KeyFileExposed(f"{path} ({meaning}) belongs to another user, who could sign as this device")
     if mode & 0o077:
         raise KeyFileExposed(
-            f"{path} ({meaning}) has mode {mode:04o}: others on this machine may have read it and could sign sales as "
-            f"this device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device again."
+            f"{path} ({meaning}) has mode {mode:04o}: other users may have read it and could sign sales as this "
+            f"device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device again."
         )

@@ -26,8 +26,8 @@ def lock_directory(directory: Path) -> Iterator[None]:
         except BlockingIOError as error:
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             raise StoreInUse(
-                f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that one first, "
-                f"or give this one its own directory: two programs on one store would fork the device's logs"
+                f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that process "
+                "first, or give this one its own directory: two programs on one store would fork the device's logs"
             ) from error
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)

@@ -149,7 +149,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
     [
         ("readers = 18", 'readers = "18"', "line 18: readers must be a whole number"),
         ("readers = 18", "readers = -1", "line 18: zone 'main' has -1 readers"),
-        ('"6m/40m"', '"6m of 40m"', "line 19: outage: '6m of 40m' does not say how long and how often"),
+        ('"6m/40m"', '"6m of 40m"', "line 19: outage: '6m of 40m' is not a valid outage"),
         ('"6m/40m"', '"40m/6m"', "line 19: zone 'main' cannot be down 40m/6m"),
         ('"6m/40m"', '"6 mi/40m"', "line 19: outage"),
         ('every = "20m"', 'evry = "20m"', "line 40: 'evry' is not a key of a courier (did you mean 'every'?)"),
@@ -160,14 +160,14 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
             '"forst", "gate"]',
             "line 39: there is no zone 'forst' for this courier: the zones are main",
         ),
-        ('name = "food"', 'name = "main"', "line 22: there are two zones 'main'"),
+        ('name = "food"', 'name = "main"', "line 22: duplicate zone 'main'"),
         ("balance = 60.00", "balance = 60.001", "line 7: balance: '60.001' may be thousands or decimals"),
         ("balance = 60.00", "balance = 0", "line 7: balance must be positive"),
-        ('pace = "1m"', "pace = 60", "line 13: pace must be a text in quotes"),
+        ('pace = "1m"', "pace = 60", "line 13: pace must be a quoted string"),
         (
             'travel = "5m"',
             'travel = "5 fortnights"',
-            "line 14: travel: '5 fortnights' is not a length of time: write it like",
+            "line 14: travel: '5 fortnights' is not a duration: write it like",
         ),
         ('currency = "EUR"', 'currency = "euro"', "line 4: 'euro' is not a currency"),
         ("gateway = true", 'gateway = "yes"', "line 33: gateway must be true or false"),
@@ -193,12 +193,12 @@ def test_mistake_in_the_file_gets_its_line_and_what_to_write(
         ((), "There is no venue to plan yet"),
         (("--zone", "main"), "--zone: 'main' is incomplete: write --zone main=12"),
         (("--zone", "main=many"), "--zone: 'many' is not a number of readers: write --zone main=12"),
-        (("--zone", "main=1"), "a clone needs two readers"),
+        (("--zone", "main=1"), "needs at least two readers"),
         (("--zone", "a=2", "--outage", "b=1m/9m"), "--outage: there is no zone 'b'; the zones are a"),
-        (("--zone", "a=2", "--outage", "a=1m"), "--outage: '1m' does not say how long and how often: write 6m/40m"),
+        (("--zone", "a=2", "--outage", "a=1m"), "--outage: '1m' is not a valid outage: write 6m/40m"),
         (("--zone", "a=2", "--courier", "a,b"), "--courier: 'a,b' is not a valid round"),
-        (("--zone", "a=2", "--courier", "a,b:20"), "--courier: '20' is not a length of time"),
-        (("--zone", "a=2", "--network", "a"), "a network joins two zones or more"),
+        (("--zone", "a=2", "--courier", "a,b:20"), "--courier: '20' is not a duration"),
+        (("--zone", "a=2", "--network", "a"), "a network needs at least two zones"),
         (("--zone", "a=2", "--gateway", "b"), "--gateway: there is no zone 'b'"),
         (("--zone", "a=2", "--balance", "5 beer"), "balance: '5 beer' is not an amount of EUR: write it like 12.50"),
         (("--zone", "a=2", "--pace", "0s"), "write a pace of 1s or more"),
@@ -234,7 +234,7 @@ def test_suspicious_plans_get_a_warning() -> None:
     alone = PlanDraft(zones=example_plan().zones, networks=(("food", "main"),)).plan()
     said = " ".join(warnings(alone))
     assert "The network food,main has no gateway" in said
-    assert "Nothing leads to forest, gate" in said
+    assert "No network or courier reaches forest, gate" in said
     assert warnings(example_plan()) == []
 
 

@@ -65,28 +65,28 @@ def test_every_kind_of_loss_is_named_with_its_amount() -> None:
         "not counted against wristbands: 1 x sale (EUR 6.50)",
         "Shown by wristbands only: 2 taps, spent EUR 8.00, credited EUR 0.00, and 1 of unknown amount",
         f"wristband {CARD.hex()}, write 4: spent EUR 8.00, read by 'Bar A' 03030303:7",
-        "write 9: UNKNOWN AMOUNT, its records do not lie on one line",
+        "write 9: UNKNOWN AMOUNT, the records do not form a single chain",
         "the last of them its: 3 taps, spent EUR 9.00, credited EUR 5.00",
         "write 5 to 7: spent EUR 9.00, credited EUR 5.00",
         "perhaps its, before a record of another: 2 taps, spent EUR 3.00",
         "to be credited and not missed: 1 taps, spent EUR 1.00",
-        "without a seal that proves it: 1 records; they count nothing",
+        "without a seal that proves it: 1 records; excluded from the totals",
         "Entries known to be missing: 5.",
-        "count signed entries only",
+        "include only signed entries",
         "CANNOT BE KNOWN. Sales at most EUR 42.00",
     ):
         assert line in text
     assert "REVOKED" not in text
-    assert "whoever has its disk" not in text
+    assert "anyone with its disk" not in text
 
 
 def test_seals_of_a_revoked_device_come_with_a_warning() -> None:
     text = told(revoked=True)
     assert f"{LOST.fingerprint}, REVOKED" in text
-    assert "a seal may also be from whoever has its disk" in text
+    assert "anyone with its disk could forge these records" in text
 
 
 def test_unknown_bound_and_currency_are_reported() -> None:
     text = told(bound=None, currency=None)
-    assert "Nothing bounds its amount: the device could raise balances" in text
+    assert "Their amount is unbounded, because the device could raise balances" in text
     assert "spent 800 minor units" in text

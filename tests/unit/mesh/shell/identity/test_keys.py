@@ -71,14 +71,14 @@ def test_private_key_is_not_shown_when_a_signer_is_printed(tmp_path: Path) -> No
 
 def test_file_longer_than_its_bound_is_not_read(tmp_path: Path) -> None:
     write_new_file(tmp_path / "big", bytes(11))
-    with pytest.raises(CannotRead, match="longer than 10"):
+    with pytest.raises(CannotRead, match="exceeds 10"):
         read_file(tmp_path / "big", bytes_max=10, meaning="a small file")
 
 
 def test_named_pipe_in_place_of_a_file_does_not_hang(tmp_path: Path) -> None:
 
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(CannotRead, match="not a plain file"):
+    with pytest.raises(CannotRead, match="not a regular file"):
         read_file(tmp_path / "pipe", bytes_max=10, meaning="a request")
 
 

@@ -52,23 +52,23 @@ def test_handwritten_uri_is_parsed() -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("", "named by a URI"),
-        ("log.key", "named by a URI"),
-        (f"pkcs11:token=a?{MODULE}{'&' * 3000}", "named by a URI"),
-        ("pkcs11:token=a", "names no library"),
-        (f"pkcs11:object=a?{MODULE}", "names no token"),
-        (f"pkcs11:?{MODULE}", "names no token"),
+        ("", "invalid token URI"),
+        ("log.key", "invalid token URI"),
+        (f"pkcs11:token=a?{MODULE}{'&' * 3000}", "invalid token URI"),
+        ("pkcs11:token=a", "must specify a library"),
+        (f"pkcs11:object=a?{MODULE}", "must specify a token"),
+        (f"pkcs11:?{MODULE}", "must specify a token"),
         ("pkcs11:token=a?module-path=libsofthsm2.so", "absolute path"),
         (f"pkcs11:token=a?{MODULE}&pin-source=%7Ccat%20pin", "absolute path"),
-        (f"pkcs11:token=a;slot-id=3?{MODULE}", "'slot-id' is not known"),
+        (f"pkcs11:token=a;slot-id=3?{MODULE}", "unknown URI attribute 'slot-id'"),
         (f"pkcs11:token=a;type=cert?{MODULE}", "private key"),
-        (f"pkcs11:token=a;token=b?{MODULE}", "twice"),
+        (f"pkcs11:token=a;token=b?{MODULE}", "duplicate"),
         (f"pkcs11:token=?{MODULE}", "empty"),
         (f"pkcs11:token=a%4?{MODULE}", "%XX"),
         (f"pkcs11:token=a b?{MODULE}", "%XX"),
         (f"pkcs11:token=%FF?{MODULE}", "UTF-8"),
-        (f"pkcs11:token=%0A?{MODULE}", "cannot be shown"),
-        (f"pkcs11:token=a?{MODULE}&pin-value=1234", "does not belong in a URI"),
+        (f"pkcs11:token=%0A?{MODULE}", "unprintable"),
+        (f"pkcs11:token=a?{MODULE}&pin-value=1234", "must not contain a PIN"),
     ],
 )
 def test_invalid_uri_is_refused(text: str, complaint: str) -> None:
@@ -92,7 +92,7 @@ def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
     [
         (errors.PinLocked(), pkcs11.TokenLocked, "Unlock"),
         (errors.PinIncorrect(), pkcs11.PinRefused, "/etc/tapmesh/pin"),
-        (errors.PinLenRange(), pkcs11.PinRefused, "locks itself"),
+        (errors.PinLenRange(), pkcs11.PinRefused, "the token locks"),
         (errors.DeviceRemoved(), pkcs11.TokenUnavailable, "Insert the token"),
         (errors.TokenNotPresent(), pkcs11.TokenUnavailable, "Insert the token"),
         (errors.SessionHandleInvalid(), pkcs11.TokenUnavailable, "Insert the token"),
@@ -106,7 +106,7 @@ def test_token_errors_are_translated_into_advice(
 ) -> None:
     explained = pkcs11._translate_error(URI, error)
     assert type(explained) is kind
-    for part in (advice, "the token 'bar a'", "Nothing was signed", "finished from its stored intent"):
+    for part in (advice, "the token 'bar a'", "Nothing was signed", "interrupted tap is recovered"):
         assert part in str(explained)
 
 

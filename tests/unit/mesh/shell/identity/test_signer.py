@@ -364,7 +364,7 @@ def test_threads_that_ask_for_one_seq_get_it_once(caller: Caller, key: WatchedKe
 
 def test_signer_cannot_be_copied_together_with_what_it_remembers(caller: Caller) -> None:
     for duplicate in (copy.copy, copy.deepcopy, pickle.dumps):
-        with pytest.raises(TypeError, match="not copied"):
+        with pytest.raises(TypeError, match="cannot be copied"):
             duplicate(caller.signer)
 
 

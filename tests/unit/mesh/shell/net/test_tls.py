@@ -120,7 +120,7 @@ async def test_device_of_a_foreign_venue_is_not_let_in(bar_a: Identity, stranger
 async def test_device_refuses_a_server_of_a_foreign_venue(bar_a: Identity, stranger: Identity) -> None:
     async with _listening(stranger) as (port, outcomes):
         tls = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_a))
-        with pytest.raises(HandshakeRefused, match="not of this venue"):
+        with pytest.raises(HandshakeRefused, match="not issued by this venue"):
             await handshake(tls, bar_a.root)
         await trio.aclose_forcefully(tls)
         assert isinstance(await outcomes.receive(), HandshakeRefused)

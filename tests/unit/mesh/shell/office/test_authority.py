@@ -195,7 +195,7 @@ def test_keys_are_enrolled_once(office: Office) -> None:
     request, out = _request(office), office.directory / "answer"
     office.done(*_sign(office, request, out))
     again = _sign(office, request, office.directory / "second")
-    assert "enrolled with a key of this request" in office.refused(2, *again)
+    assert "enrolled with a key in this request" in office.refused(2, *again)
 
 
 def test_lost_response_is_reissued_for_the_same_certificate(office: Office) -> None:
@@ -215,7 +215,7 @@ def test_enrolment_that_was_refused_for_its_name_can_go_on_under_the_same_direct
     directory = office.directory / "other"
     options = ("--role", "reader", "--venue", office.venue, "--device", directory)
     office.refused(2, "venue", "enrol", "bar a", *options)
-    assert "waits to be enrolled as 'bar a'" in office.refused(2, "venue", "enrol", "Bar B", *options)
+    assert "is awaiting enrolment as 'bar a'" in office.refused(2, "venue", "enrol", "Bar B", *options)
 
 
 @pytest.mark.proves("M7")
@@ -363,13 +363,13 @@ def _enrol_again(office: Office, name: str) -> tuple[object, ...]:
 @pytest.mark.parametrize("how", ["retire", "revoke"])
 def test_name_of_a_device_that_is_gone_is_free_for_one_with_other_keys(office: Office, how: str) -> None:
     first = load_identity(office.enrol("Bar A", "reader")).certificate
-    assert "frees its name" in office.refused(2, *_enrol_again(office, "Bar A"))
+    assert "free its name" in office.refused(2, *_enrol_again(office, "Bar A"))
     office.done("venue", how, "Bar A", "--venue", office.venue)
     office.done(*_enrol_again(office, "Bar A"))
     second = load_identity(office.directory / "again").certificate
     assert (second.name, second.roles) == (first.name, first.roles)
     assert not {first.serial, first.log_key, first.link_key} & {second.serial, second.log_key, second.link_key}
-    assert "enrolled under that name already" in office.refused(
+    assert "already enrolled under that name" in office.refused(
         2, *_sign(office, _request(office), office.directory / "x")
     )
     shown = office.done("venue", "show", "--venue", office.venue)
@@ -381,7 +381,7 @@ def test_name_of_a_device_that_is_gone_is_free_for_one_with_other_keys(office: O
 def test_name_means_the_device_that_has_it_now_and_a_fingerprint_the_one_that_had_it(office: Office) -> None:
     first = load_identity(office.enrol("Bar A", "reader")).certificate
     assert "Retired:" in office.done("venue", "retire", "Bar A", "--venue", office.venue)
-    assert "Was retired already:" in office.done("venue", "retire", "Bar A", "--venue", office.venue)
+    assert "Already retired:" in office.done("venue", "retire", "Bar A", "--venue", office.venue)
     office.done(*_enrol_again(office, "Bar A"))
     second = load_identity(office.directory / "again").certificate
     several = office.refused(2, "venue", "revoke", "Bar A", "--cut", "held", "--venue", office.venue)
@@ -404,7 +404,7 @@ def test_reissued_response_is_for_the_active_device(office: Office) -> None:
 
 
 def test_office_does_not_retire_strangers_or_its_own_manager(office: Office) -> None:
-    assert "no device called 'Bar Q'" in office.refused(2, "venue", "retire", "Bar Q", "--venue", office.venue)
+    assert "no device named 'Bar Q'" in office.refused(2, "venue", "retire", "Bar Q", "--venue", office.venue)
     assert "own manager" in office.refused(2, "venue", "retire", "manager", "--venue", office.venue)
 
 
@@ -434,7 +434,7 @@ def test_event_that_is_older_than_small_wristbands_is_given_their_key_once(tmp_p
     assert trio.run(edit_document, venue, ConfigEdit()).card_mac_key is None
     key = trio.run(allow_small_chips, venue).card_mac_key
     assert key is not None and len(key) == 16
-    with pytest.raises(HasMacKey, match="takes NTAG wristbands already"):
+    with pytest.raises(HasMacKey, match="already accepts NTAG wristbands"):
         trio.run(allow_small_chips, venue)
     assert trio.run(edit_document, venue, ConfigEdit()).card_mac_key == key
 
@@ -454,5 +454,5 @@ async def test_rules_are_upgraded_once_every_reader_supports_them(tmp_path: Path
         office.post(BatchImported(parse_genesis(said.run.entries[0], bar.root), said.run))
     await upgrade_rules(venue)
     assert (await edit_document(venue, ConfigEdit())).rules == RULES_LATEST
-    with pytest.raises(HasRules, match="uses these rules already"):
+    with pytest.raises(HasRules, match="already uses these rules"):
         await upgrade_rules(venue)

@@ -138,7 +138,7 @@ async def test_ambiguous_recovered_name_is_refused(event: Event) -> None:
         first.serial,
         second.serial,
     }
-    with pytest.raises(AmbiguousDeviceName, match="have that name now"):
+    with pytest.raises(AmbiguousDeviceName, match="devices are named"):
         await revoke(event.office, "Bar A", None)
     assert (await revoke(event.office, first.fingerprint, None)).device == first
     assert (await revoke(event.office, "Bar A", None)).device == second

@@ -145,7 +145,7 @@ async def test_fork_stays_outside_the_default_cut_unless_a_branch_is_named(offic
         await device.append(Lane.CONTROL, Kind.FORK_PROOF, proof.body)
     outcome = await office.revoke()
     assert outcome.statement.cut == {log.log_id: Position(1, log.ids[1])}
-    with refused("does not name one entry"):
+    with refused("does not identify exactly one entry"):
         await office.revoke([office.place(2)])
     named = await office.revoke([CutoffPosition(log.log_id.hex()[:8], 2, branch.ids[2].hex()[:12])])
     assert named.statement.cut == {log.log_id: Position(2, branch.ids[2])}

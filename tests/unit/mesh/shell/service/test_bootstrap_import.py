@@ -18,7 +18,7 @@ from mesh.shell.office.venue import accept_response, build_bootstrap, edit_docum
 from mesh.shell.service import bootstrap_import
 from mesh.shell.service.bootstrap_import import BootstrapRejected, submit_bootstrap, watch_bootstrap_spool
 from mesh.views.config.automerge_document import ConfigEdit
-from tests.joining import READER, Said, make_event
+from tests.joining import READER, RecordedOutput, make_event
 
 
 async def enrolled(event: Path, name: str) -> Path:
@@ -32,7 +32,7 @@ async def enrolled(event: Path, name: str) -> Path:
 async def selling(directory: Path) -> AsyncIterator[Device]:
     """A program that runs with a device."""
     async with open_device(directory) as device, trio.open_nursery() as nursery:
-        nursery.start_soon(watch_bootstrap_spool, device, Said())
+        nursery.start_soon(watch_bootstrap_spool, device, RecordedOutput())
         yield device
         nursery.cancel_scope.cancel()
 

@@ -336,7 +336,7 @@ def test_unfinished_taps_are_reported_with_advice() -> None:
     lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [one] * 7}})
     told = [line for line in lines if "wristband" in line]
     assert told[0] == "unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
-    assert told[5:] == ["  and 2 more; each is settled by holding that wristband to that reader"]
+    assert told[5:] == ["  and 2 more; to finish a tap, present the wristband to its reader"]
 
 
 def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -> None:
@@ -366,7 +366,7 @@ def test_text_fits_a_terminal() -> None:
         "known to exist, not held: 1,204,000 entries of 1 log; on the way: 1,204,000 (31…",
         "  1,204,000 of log abababababab, from The bar behind",
         "on this device only: 3 sales, EUR 19.50",
-        "  the oldest 00:00:12 ago; keep this device safe until they are elsewhere",
+        "  the oldest 00:00:12 ago; keep this device safe until it has synced",
         "copies on disk at Courier; not yet on a second one: 1 log",
         "settled: 6 of 10 own money entries have a receipt",
     ]
@@ -394,7 +394,7 @@ def test_stopped_device_is_read_from_its_files(tmp_path: Path) -> None:
     before = sorted((path.name, path.read_bytes()) for path in directory.glob("*.db"))
     code, text = shown(directory)
     assert code == EXIT_NOT_RUNNING
-    assert "peers: unknown, because no program runs" in text
+    assert "peers: unknown, because no process is using" in text
     assert "on this device only: 1 sale, 650 minor units" in text
     code, text = shown("--dir", directory, "--json")
     assert (code, json.loads(text)["running"]) == (EXIT_NOT_RUNNING, False)
@@ -403,7 +403,7 @@ def test_stopped_device_is_read_from_its_files(tmp_path: Path) -> None:
 
 def test_directory_without_a_device_is_reported(tmp_path: Path) -> None:
     assert shown()[0] == 2
-    for directory, words in ((tmp_path / "nowhere", "there is no directory"), (tmp_path, "no enrolled device in")):
+    for directory, words in ((tmp_path / "nowhere", "does not exist"), (tmp_path, "no enrolled device in")):
         code, text = shown(directory)
         assert (code, words in text) == (2, True)
 

@@ -132,7 +132,7 @@ def test_absent_range_yields_nothing_and_a_gap_is_damage(store: BatchStore) -> N
     keep(store, LOG, 0, 9)
     assert store.read_batch(LOG.log_id, Segment(0, 10, 12)) is None
     assert store.read_batch(LOG.log_id, Segment(7, 0, 3)) is None
-    with pytest.raises(StoreDamaged, match="lacks seq 10"):
+    with pytest.raises(StoreDamaged, match="missing the entry at seq 10"):
         store.read_entries(LOG.log_id, Segment(0, 8, 12))
 
 
@@ -302,7 +302,7 @@ def test_file_that_is_not_ours_is_refused_and_left_as_it_was(make: object, read_
     path = tmp_path / "own.db"
     make(path)  # type: ignore[operator]
     before = path.read_bytes()
-    with pytest.raises(StoreDamaged, match="left as it"):
+    with pytest.raises(StoreDamaged, match="was not modified"):
         BatchStore(path, Durability.POWER_CUT, read_only=read_only)
     assert path.read_bytes() == before
 
@@ -392,7 +392,7 @@ def test_insert_that_fails_during_a_read_blocks_further_writes(store: BatchStore
         store.append_batch(runs_of(LOG, 0, 4)[0], 0, verified=False)
         store.size()
 
-    with pytest.raises(StorageError, match="refused a write"):
+    with pytest.raises(StorageError, match="disk write failed"):
         store.in_transaction(held_already)
     with pytest.raises(StorageError, match="an earlier write failed"):
         store.in_transaction(lambda: store.drop_intent(b""))
