@@ -1,4 +1,7 @@
 """The signed data formats that every device shares, and their validation. No I/O.
 
 Start with `kinds`, `entry` and `chain` for logs, and with `certificate` and `revocation` for identity.
+
+Some error texts are data. The ledger stores those about CBOR, revocations, fork proofs (with their entries) and online
+check requests as quarantine reasons.
 """

@@ -106,12 +106,12 @@ def decode_acknowledgement(data: bytes) -> Acknowledgement:
         ]:
             pass
         case _:
-            raise BadReceipt("an acknowledgement is an array of eleven fields (docs/spec/settlement.md)")
+            raise BadReceipt("an acknowledgement must be an array of eleven fields (docs/spec/settlement.md)")
     integers = (version, head_seq, count, sum_minor, verified_up_to, set_aside_count)
     if any(isinstance(value, bool) for value in integers):
-        raise BadReceipt("an acknowledgement's numbers are integers")
+        raise BadReceipt("an acknowledgement's numbers must be integers")
     if version != ACKNOWLEDGEMENT_VERSION:
-        raise BadReceipt(f"acknowledgement version {version} is not known here")
+        raise BadReceipt(f"unsupported acknowledgement version {version}")
     ids = tuple(identifier for identifier in quarantined if isinstance(identifier, bytes))
     if len(ids) != len(quarantined):
         raise BadReceipt("quarantined entry ids must be byte strings")
@@ -136,13 +136,13 @@ def _validate(ack: Acknowledgement) -> None:
     if not (0 <= ack.head_seq <= ENTRY_SEQ_MAX and ack.head_seq < ack.count <= COUNT_MAX):
         raise BadReceipt("head seq or count is out of range")
     if not 0 <= ack.verified_up_to <= ack.head_seq + 1:
-        raise BadReceipt("more signatures are said to be verified than the chain has")
+        raise BadReceipt("verified_up_to is out of range")
     if abs(ack.sum_minor) > COUNT_MAX:
         raise BadReceipt("the sum is out of range")
     ids = ack.set_aside
     if any(len(identifier) != ID_BYTES for identifier in ids) or len(set(ids)) != len(ids):
         raise BadReceipt("quarantined entry ids must be distinct and 32 bytes long")
-    if not len(ids) == min(ack.set_aside_count, ACK_QUARANTINED_IDS_MAX):
+    if len(ids) != min(ack.set_aside_count, ACK_QUARANTINED_IDS_MAX):
         raise BadReceipt(f"the first {ACK_QUARANTINED_IDS_MAX} quarantined entries must be listed exactly")
     if ack.set_aside_count > ack.head_seq + 1:
         raise BadReceipt("more entries are quarantined than the chain has")

@@ -27,7 +27,7 @@ import nacl.exceptions
 from mesh.core.certificate import SERIAL_BITS_MAX
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Role
-from mesh.core.revocation import encode_serial
+from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX, ENTRY_BODY_BYTES_MAX
 
@@ -118,14 +118,8 @@ def open_boxes(boxes: Iterable[tuple[KeyName, bytes]], link_seed: bytes) -> dict
 
 def encode_sealed_keys(name: KeyName, boxes: Mapping[int, bytes]) -> bytes:
     """Encode an entry body. The caller must pass at most `BUNDLE_BOXES_PER_ENTRY_MAX` boxes."""
-    return encode(
-        [
-            BUNDLE_KEY_VERSION,
-            name.generation,
-            name.key_id,
-            [[encode_serial(serial), boxes[serial]] for serial in sorted(boxes)],
-        ]
-    )
+    pairs = [[encode_serial(serial), boxes[serial]] for serial in sorted(boxes)]
+    return encode([BUNDLE_KEY_VERSION, name.generation, name.key_id, pairs])
 
 
 def decode_sealed_keys(body: bytes) -> SealedKeys:
@@ -134,23 +128,23 @@ def decode_sealed_keys(body: bytes) -> SealedKeys:
         case [int(version), int(generation), bytes(key), list(pairs)] if version is not True and generation is not True:
             pass
         case _:
-            raise BadBundleKey("a bundle key is [1, generation, key id, boxes]")
+            raise BadBundleKey("a bundle key must be [1, generation, key id, boxes]")
     if version != BUNDLE_KEY_VERSION:
-        raise BadBundleKey(f"version {version} of a bundle key is not known here")
+        raise BadBundleKey(f"unsupported bundle key version {version}")
     if not 1 <= generation <= BUNDLE_GENERATION_MAX or len(key) != KEY_ID_BYTES:
-        raise BadBundleKey(f"generations are 1 to {BUNDLE_GENERATION_MAX}, and a key's id has {KEY_ID_BYTES} bytes")
+        raise BadBundleKey(f"the generation must be 1 to {BUNDLE_GENERATION_MAX}, and the key id {KEY_ID_BYTES} bytes")
     if len(pairs) > BUNDLE_BOXES_PER_ENTRY_MAX:
-        raise BadBundleKey(f"one entry has at most {BUNDLE_BOXES_PER_ENTRY_MAX} boxes")
+        raise BadBundleKey(f"an entry may have at most {BUNDLE_BOXES_PER_ENTRY_MAX} boxes")
     boxes: dict[int, bytes] = {}
     for pair in pairs:
         match pair:
             case [bytes(serial), bytes(box)] if len(box) == BOX_BYTES:
                 number = int.from_bytes(serial, "big")
             case _:
-                raise BadBundleKey(f"a box is [serial, {BOX_BYTES} bytes]")
-        if not 0 < number.bit_length() <= SERIAL_BITS_MAX or encode_serial(number) != serial:
-            raise BadBundleKey(f"a serial number is 1 to {SERIAL_BITS_MAX} bits, without leading zeros")
+                raise BadBundleKey(f"a box must be [serial, {BOX_BYTES} bytes]")
+        if not is_encoded_serial(serial):
+            raise BadBundleKey(f"a serial number must have 1 to {SERIAL_BITS_MAX} bits, without leading zeros")
         boxes[number] = box
     if len(boxes) != len(pairs) or list(boxes) != sorted(boxes):
-        raise BadBundleKey("boxes are in order of serial numbers, one for each device")
+        raise BadBundleKey("boxes must be in order of serial number, one per device")
     return SealedKeys(KeyName(generation, key), boxes)

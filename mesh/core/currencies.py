@@ -46,9 +46,7 @@ def known_currency(text: str) -> Currency:
         return currency_of(code)
     nearest = max(sorted(CODES), key=lambda known: _similarity(code, known))
     hint = f" Did you mean {nearest}?" if _similarity(code, nearest) >= _SUGGESTION_SCORE_MIN else ""
-    raise BadAmount(
-        f"ISO 4217 has no currency {text!r}; nothing was done.{hint} Give its three letters, for example EUR"
-    )
+    raise BadAmount(f"unknown currency {text!r}; nothing was done.{hint} Use an ISO 4217 code, for example EUR")
 
 
 def _similarity(code: str, known: str) -> int:

@@ -13,16 +13,14 @@ def check_device_name(name: str) -> str | None:
 
     >>> check_device_name("Bar A")
     >>> check_device_name("")
-    "a device's name has 1 to 64 characters"
+    "a device's name must have 1 to 64 characters"
     """
     if not 1 <= len(name) <= NAME_CHARS_MAX:
-        return f"a device's name has 1 to {NAME_CHARS_MAX} characters"
+        return f"a device's name must have 1 to {NAME_CHARS_MAX} characters"
     if not name.isprintable() or name != name.strip() or unicodedata.normalize("NFC", name) != name:
-        return "a device's name is printable text (Unicode NFC) without spaces at its ends"
+        return "a device's name must be printable NFC text without surrounding spaces"
     if len(name.encode("utf-8")) > NAME_BYTES_MAX:
-        return (
-            f"a device's name has at most {NAME_BYTES_MAX} bytes of UTF-8; letters that are not ASCII have two or more"
-        )
+        return f"a device's name must fit in {NAME_BYTES_MAX} bytes of UTF-8; non-ASCII letters take two or more"
     return None
 
 

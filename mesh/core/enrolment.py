@@ -25,7 +25,7 @@ from mesh.core.certificate import (
     parse_device_certificate,
     parse_venue_root,
 )
-from mesh.core.codec import decode_array, encode
+from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
@@ -94,16 +94,16 @@ def parse_request(data: bytes) -> EnrolmentRequest:
         case [int(version), str(name), bytes(link_key), bytes(log_key), bytes(link_proof), bytes(log_proof)]:
             pass
         case _:
-            raise BadRequest("a request is [1, name, link_key, log_key, link_proof, log_proof]")
+            raise BadRequest("a request must be [1, name, link_key, log_key, link_proof, log_proof]")
     if version is True or version != REQUEST_VERSION:
-        raise BadRequest(f"a request of version {version} is not known here: update this program")
+        raise BadRequest(f"unsupported request version {version}: update this program")
     problem = check_device_name(name)
     if problem is not None:
         raise BadRequest(problem)
     if (len(link_key), len(log_key), len(link_proof), len(log_proof)) != (32, 32, 64, 64):
-        raise BadRequest("keys have 32 bytes and proofs 64")
+        raise BadRequest("keys must have 32 bytes and proofs 64")
     if link_key == log_key:
-        raise BadRequest("link key and log key are the same key; a device has two")
+        raise BadRequest("link key and log key must not be the same key")
     message = REQUEST_DOMAIN + _request_payload(name, link_key, log_key)
     _require_proof(link_proof, message, link_key, "link")
     _require_proof(log_proof, message, log_key, "log")
@@ -123,18 +123,15 @@ def parse_response(data: bytes, link_key: bytes, log_key: bytes) -> EnrolmentRes
         case [int(version), bytes(root_der), bytes(device_der), list(starter)]:
             pass
         case _:
-            raise BadEnrolmentResponse("an enrolment response is [1, root certificate, device certificate, [batches]]")
+            raise BadEnrolmentResponse("a response must be [1, root certificate, device certificate, [batches]]")
     if version is True or version != RESPONSE_VERSION:
-        raise BadEnrolmentResponse(f"an enrolment response of version {version} is not known here: update this program")
-    batches = tuple(batch for batch in starter if isinstance(batch, bytes))
-    if len(batches) != len(starter):
-        raise BadEnrolmentResponse("bootstrap batches must be byte strings")
+        raise BadEnrolmentResponse(f"unsupported enrolment response version {version}: update this program")
+    batches = _parse_batches(starter)
     root = parse_venue_root(root_der)
     certificate = parse_device_certificate(device_der, root)
     if (certificate.link_key, certificate.log_key) != (link_key, log_key):
         raise ResponseForAnotherDevice(
-            f"this answer is for {certificate.name!r} ({certificate.fingerprint}), "
-            f"a device with other keys than this one"
+            f"this response is for {certificate.name!r} ({certificate.fingerprint}), a device with different keys"
         )
     return EnrolmentResponse(root, certificate, batches)
 
@@ -147,10 +144,14 @@ def encode_bootstrap_bundle(runs: tuple[bytes, ...]) -> bytes:
 def parse_bootstrap_bundle(data: bytes) -> tuple[bytes, ...]:
     match decode_array(data, bytes_max=ENROLMENT_BYTES_MAX):
         case [int(version), list(starter)] if version is not True and version == RESPONSE_VERSION:
-            batches = tuple(batch for batch in starter if isinstance(batch, bytes))
+            return _parse_batches(starter)
         case _:
-            raise BadEnrolmentResponse("a starter file is [1, [batches]]")
-    if len(batches) != len(starter):
+            raise BadEnrolmentResponse("a starter file must be [1, [batches]]")
+
+
+def _parse_batches(values: list[Value]) -> tuple[bytes, ...]:
+    batches = tuple(value for value in values if isinstance(value, bytes))
+    if len(batches) != len(values):
         raise BadEnrolmentResponse("bootstrap batches must be byte strings")
     return batches
 
@@ -164,5 +165,5 @@ def _require_proof(proof: bytes, message: bytes, public_key: bytes, key_name: st
         nacl.bindings.crypto_sign_open(proof + message, public_key)
     except nacl.exceptions.BadSignatureError as error:
         raise NoPossession(
-            f"the request is not signed by the {key_name} key it names; make a new one on the device"
+            f"the request is not signed by the {key_name} key; create a new one on the device"
         ) from error

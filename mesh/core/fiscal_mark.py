@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard
 
-from mesh.core.certificate import SERIAL_BITS_MAX, DeviceCertificate, VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
-from mesh.core.revocation import encode_serial
+from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
@@ -154,7 +154,7 @@ def decode_mark(data: bytes) -> tuple[FiscalMark, bytes]:
         case [*fields, bytes(certificate)]:
             return read_mark(fields), certificate
         case _:
-            raise BadMark("a fiscal mark ends with its signer's certificate")
+            raise BadMark("a fiscal acknowledgement must end with its signer's certificate")
 
 
 def verify_mark(data: bytes, root: VenueRoot) -> VerifiedMark:
@@ -172,14 +172,14 @@ def read_mark(fields: list[Value]) -> FiscalMark:
     """Build a mark from its decoded fields, excluding the certificate, or raise :class:`BadMark`."""
     match fields:
         case [version, _, *_] if type(version) is int and version != MARK_VERSION:
-            raise BadMark(f"version {version} of a fiscal mark is not known here")
+            raise BadMark(f"unsupported fiscal acknowledgement version {version}")
         case [version, register, receipt, turn, system, log_id, seq, record_id, signature, state, ack, recorded, *rest]:
             pass
         case _:
-            raise BadMark("a fiscal mark is an array of fifteen fields (docs/spec/entry.md)")
+            raise BadMark("a fiscal acknowledgement must be an array of fifteen fields (docs/spec/entry.md)")
     if not (
         type(version) is int
-        and _is_serial(register)
+        and is_encoded_serial(register)
         and _is_within(receipt, RECEIPT_MAX)
         and _is_within(turn, RECEIPT_MAX)
         and _is_text(system)
@@ -193,7 +193,7 @@ def read_mark(fields: list[Value]) -> FiscalMark:
         and _is_within(recorded, TIME_MS_MAX)
         and len(rest) == 2
     ):
-        raise BadMark("a field of a fiscal mark is out of its range (docs/spec/entry.md)")
+        raise BadMark("a field of a fiscal acknowledgement is out of range (docs/spec/entry.md)")
     return FiscalMark(
         register=int.from_bytes(register, "big"),
         receipt=receipt,
@@ -218,7 +218,7 @@ def _begun(value: Value) -> Begun | None:
         case [record_id, index] if _is_text(record_id) and (index is None or _is_within(index, FISCAL_RECORDS_MAX)):
             return Begun(record_id, index)
         case _:
-            raise BadMark("a sale that was begun is [record id, index]")
+            raise BadMark("a partly submitted sale must be [record id, index]")
 
 
 def _outage(value: Value) -> OutageUnderWay | None:
@@ -234,19 +234,12 @@ def _outage(value: Value) -> OutageUnderWay | None:
         ):
             return OutageUnderWay(anchor, signature, seed, index, since_ms)
         case _:
-            raise BadMark("an outage is [anchor id, anchor signature, seed, index, since]")
-
-
-def _is_serial(value: Value) -> TypeGuard[bytes]:
-    if not isinstance(value, bytes):
-        return False
-    serial = int.from_bytes(value, "big")
-    return 0 < serial.bit_length() <= SERIAL_BITS_MAX and encode_serial(serial) == value
+            raise BadMark("an outage must be [anchor id, anchor signature, seed, index, since]")
 
 
 def _is_text(value: Value) -> TypeGuard[str]:
     return isinstance(value, str) and len(value) <= FISCAL_TEXT_CHARS_MAX
 
 
-def _is_within(value: Value, most: int) -> TypeGuard[int]:
-    return type(value) is int and 0 <= value <= most
+def _is_within(value: Value, maximum: int) -> TypeGuard[int]:
+    return type(value) is int and 0 <= value <= maximum

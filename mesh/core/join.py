@@ -119,7 +119,7 @@ def parse_assignment(data: bytes) -> DeviceAssignment:
     fields = decode_array(data, bytes_max=JOIN_REPLY_BYTES_MAX)
     raise_refusal(fields)
     if len(fields) != 4 or fields[0] is True or fields[0] != JOIN_VERSION:
-        raise BadJoinMessage("the office speaks another version: use the same version of this program on both")
+        raise BadJoinMessage("the office runs another version: use the same version on both machines")
     return _parse_assignment(fields[1:], BadJoinMessage)
 
 
@@ -150,18 +150,15 @@ def parse_sheet(data: bytes) -> list[JoinSheetLine]:
         case [int(version), list(rows)] if version is not True and version == SHEET_VERSION:
             pass
         case _:
-            raise BadJoinSheet("a sheet of join codes is [1, [lines]]")
+            raise BadJoinSheet("a sheet of join codes must be [1, [lines]]")
     if len(rows) > JOIN_DEVICES_MAX:
-        raise BadJoinSheet(f"a sheet has at most {JOIN_DEVICES_MAX} lines")
+        raise BadJoinSheet(f"a sheet may have at most {JOIN_DEVICES_MAX} lines")
     return [_parse_line(row) for row in rows]
 
 
 def newest_lines(sheets: Iterable[Sequence[JoinSheetLine]]) -> list[JoinSheetLine]:
     """Return the newest line for each device name, given sheets from oldest to newest."""
-    newest: dict[str, JoinSheetLine] = {}
-    for sheet in sheets:
-        for line in sheet:
-            newest[line.place.name] = line
+    newest = {line.place.name: line for sheet in sheets for line in sheet}
     return list(newest.values())
 
 
@@ -198,9 +195,9 @@ def code_refusal(found: JoinSheetLine | None, issued: Iterable[DeviceCertificate
     A used code passes, so that its device can retry. :func:`request_refusal` stops any other device.
     """
     if found is None:
-        return "this code is not on any sheet, or a newer one replaced it. Print the device a new one"
+        return "this code is not on any sheet, or a newer one replaced it. Print a new code"
     if code_status(found, issued, now_s) is JoinCodeStatus.PAST:
-        return f"the code for {found.place.name!r} is past its time. Print the device a new one"
+        return f"the code for {found.place.name!r} has expired. Print a new code"
     return None
 
 
@@ -211,9 +208,9 @@ def request_refusal(place: DeviceAssignment, request: EnrolmentRequest, holder: 
     if holder is None or (holder.link_key, holder.log_key) == (request.link_key, request.log_key):
         return None
     return (
-        f"the code for {place.name!r} was used already, by a device with the fingerprint {holder.fingerprint}. If that "
-        f"was yours and lost its disk, retire it in the office; if it was not, somebody else had this paper: revoke it."
-        f" Then print a new code"
+        f"the code for {place.name!r} was already used by a device with the fingerprint {holder.fingerprint}. If that "
+        "device is yours and lost its disk, retire it in the office; otherwise the code has leaked, so revoke it. "
+        "Then print a new code"
     )
 
 
@@ -231,12 +228,12 @@ def _parse_assignment(fields: Sequence[object], error_type: type[PeerError]) -> 
         ):
             pass
         case _:
-            raise error_type("an assignment is a device's name, its roles, and its zone or null")
+            raise error_type("an assignment must be [device name, roles, zone or null]")
     if zone is not None and not (isinstance(zone, str) and 1 <= len(zone) <= ZONE_CHARS_MAX and zone.isprintable()):
-        raise error_type("a zone's name is short, printable text")
+        raise error_type("a zone's name must be short, printable text")
     known_roles = frozenset(_ROLES[role] for role in roles if isinstance(role, str) and role in _ROLES)
     if sorted(role.value for role in known_roles) != roles:
-        raise error_type("roles are names that are known here, sorted, each once")
+        raise error_type("roles must be known, distinct and sorted")
     return DeviceAssignment(name, known_roles, zone)
 
 
@@ -245,9 +242,9 @@ def _parse_line(row: object) -> JoinSheetLine:
         case [name, roles, zone, (bytes() | None) as digest, (int() | None) as until_s]:
             pass
         case _:
-            raise BadJoinSheet("a line of a sheet is [name, roles, zone, digest, until]")
+            raise BadJoinSheet("a sheet line must be [name, roles, zone, digest, until]")
     if isinstance(until_s, bool) or (until_s is not None and until_s < 0):
-        raise BadJoinSheet("a code's expiry is a Unix time in seconds")
+        raise BadJoinSheet("a code's expiry must be a Unix time in seconds")
     if digest is not None and len(digest) != _DIGEST_BYTES:
-        raise BadJoinSheet(f"a secret's digest has {_DIGEST_BYTES} bytes")
+        raise BadJoinSheet(f"a secret's digest must have {_DIGEST_BYTES} bytes")
     return JoinSheetLine(_parse_assignment([name, roles, zone], BadJoinSheet), digest, until_s)

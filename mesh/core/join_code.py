@@ -82,9 +82,9 @@ def parse_code(text: str) -> JoinCode:
     normalised = "".join(char for char in text.upper() if not char.isspace() and char not in "-–—_").translate(_MISREAD)
     invalid = sorted(set(normalised) - set(ALPHABET))
     if invalid:
-        raise BadCode(f"a join code has no {' or '.join(invalid)} in it: look at the paper again. Nothing was sent")
+        raise BadCode(f"a join code cannot contain {' or '.join(invalid)}: check the printed code. Nothing was sent")
     if len(normalised) != _CHARS:
-        raise BadCode(f"a join code has {_CHARS} characters, this has {len(normalised)}: look at the paper again")
+        raise BadCode(f"a join code must have {_CHARS} characters, not {len(normalised)}: check the printed code")
     symbols = [ALPHABET.index(char) for char in normalised]
     if _check_symbol(symbols[:-1]) != symbols[-1]:
         raise BadCode("one of the characters is wrong, or two are swapped: type the code again. Nothing was sent")
@@ -118,14 +118,14 @@ def issue_welcome(key: Ed25519PrivateKey, venue_id: bytes, *, serial: int) -> by
 def welcome_venue(der: bytes) -> bytes:
     """Return a welcome certificate's venue id, or raise `BadWelcomeCertificate`. The caller must check the pin."""
     if len(der) > CERTIFICATE_BYTES_MAX:
-        raise BadWelcomeCertificate(f"a certificate of {len(der)} bytes; at most {CERTIFICATE_BYTES_MAX} are allowed")
+        raise BadWelcomeCertificate(f"certificate too large: {len(der)} bytes, limit {CERTIFICATE_BYTES_MAX}")
     try:
         names = x509.load_der_x509_certificate(der).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         venue_id = bytes.fromhex(str(names[0].value)) if len(names) == 1 else b""
     except _LIBRARY_ERRORS as error:
-        raise BadWelcomeCertificate("the certificate is not one that an office shows to devices that join") from error
+        raise BadWelcomeCertificate("the server's certificate is not an office's welcome certificate") from error
     if len(venue_id) != hashlib.sha256().digest_size:
-        raise BadWelcomeCertificate("the certificate names no venue")
+        raise BadWelcomeCertificate("the certificate contains no venue id")
     return venue_id
 
 

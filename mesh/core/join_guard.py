@@ -47,7 +47,7 @@ class JoinGuard:
         return True
 
     def leave(self, address: str) -> None:
-        assert self._connected[address] > 0, "only a connection that was admitted can end"
+        assert self._connected[address] > 0, "leave() called without admit()"
         self._connected[address] -= 1
         if not self._connected[address]:
             del self._connected[address]

@@ -109,25 +109,17 @@ def sign_check_response(sign: SignStatement, answer: CheckResponse) -> bytes:
 def decode_check_response(data: bytes) -> CheckResponse:
     """Parse a response without verifying its signature or certificate, or raise `PeerError`."""
     match decode_service_statement(data, bytes_max=CHECK_ANSWER_BYTES_MAX):
-        case [
-            int(version),
-            bytes(card),
-            bytes(record_hash),
-            int(verdict),
-            int(allowed),
-            int(entries),
-            bytes(certificate),
-        ]:
+        case [int(version), bytes(card), bytes(record_hash), int(verdict), int(allowed), int(entries), bytes(der)]:
             pass
         case _:
-            raise BadCheck("a check response is an array of seven fields (docs/spec/check.md)")
+            raise BadCheck("a check response must be an array of seven fields (docs/spec/check.md)")
     if any(isinstance(value, bool) for value in (version, verdict, allowed, entries)):
-        raise BadCheck("a check response's numbers are integers")
+        raise BadCheck("a check response's numbers must be integers")
     if version != CHECK_VERSION:
-        raise BadCheck(f"version {version} of a check response is not known here")
+        raise BadCheck(f"unsupported check response version {version}")
     if verdict not in CheckVerdict.__members__.values():
-        raise BadCheck(f"verdict {verdict} is not known here")
-    response = CheckResponse(card, record_hash, CheckVerdict(verdict), allowed, entries, certificate)
+        raise BadCheck(f"unknown verdict {verdict}")
+    response = CheckResponse(card, record_hash, CheckVerdict(verdict), allowed, entries, der)
     _validate(response)
     return response
 
@@ -142,7 +134,7 @@ def verify_check_response(data: bytes, root: VenueRoot) -> VerifiedCheckResponse
 def _validate(response: CheckResponse) -> None:
     _validate_subject(response.card, response.record_hash)
     if not 0 <= response.allowed_minor <= (AMOUNT_MINOR_MAX if response.verdict is CheckVerdict.ALLOWED else 0):
-        raise BadCheck("the amount allowed is out of range, or there is one where nothing is allowed")
+        raise BadCheck("the allowed amount is out of range for this verdict")
     if not 0 <= response.entries <= ENTRIES_MAX:
         raise BadCheck("the number of entries is out of range")
 

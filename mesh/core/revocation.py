@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeGuard
 
 import nacl.bindings
 import nacl.exceptions
@@ -87,16 +87,20 @@ def encode_serial(serial: int) -> bytes:
     return serial.to_bytes((serial.bit_length() + 7) // 8, "big")
 
 
+def is_encoded_serial(value: Value) -> TypeGuard[bytes]:
+    """Return True if `value` is the canonical encoding of a valid serial number."""
+    return isinstance(value, bytes) and 0 < int.from_bytes(value).bit_length() <= SERIAL_BITS_MAX and value[0] != 0
+
+
 def _fields(serial: int, number: int, cut: Mapping[bytes, Position]) -> list[Value]:
     positions: list[Value] = [[log_id, cut[log_id].seq, cut[log_id].id] for log_id in sorted(cut)]
     return [STATEMENT_VERSION, encode_serial(serial), number, positions]
 
 
 def _serial(data: bytes) -> int:
-    serial = int.from_bytes(data, "big")
-    if serial == 0 or serial.bit_length() > SERIAL_BITS_MAX or encode_serial(serial) != data:
+    if not is_encoded_serial(data):
         raise BadStatement(f"a serial number is 1 to {SERIAL_BITS_MAX} bits, without leading zeros")
-    return serial
+    return int.from_bytes(data, "big")
 
 
 def _number(number: int) -> int:

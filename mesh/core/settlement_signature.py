@@ -41,9 +41,9 @@ def sign_service_statement(sign: SignStatement, domain: Domain, fields: Sequence
 def decode_service_statement(data: bytes, *, bytes_max: int) -> list[Value]:
     """Return the payload's fields without verifying the signature or certificate, or raise `PeerError`."""
     if len(data) > bytes_max:
-        raise TooLarge(f"{len(data)} bytes from the settlement service where at most {bytes_max} are allowed")
+        raise TooLarge(f"settlement statement too large: {len(data)} bytes, limit {bytes_max}")
     if len(data) <= SIGNATURE_BYTES:
-        raise NotCanonical("shorter than a signature")
+        raise NotCanonical("the statement is shorter than a signature")
     return decode_array(data[:-SIGNATURE_BYTES], bytes_max=bytes_max)
 
 
@@ -56,5 +56,5 @@ def verify_service_statement(data: bytes, certificate: bytes, domain: Domain, ro
     try:
         nacl.bindings.crypto_sign_open(message, signer.log_key)
     except nacl.exceptions.BadSignatureError as error:
-        raise BadSettlementSignature(f"not signed by {signer.name!r}, whose certificate it shows") from error
+        raise BadSettlementSignature(f"the signature does not match the certificate of {signer.name!r}") from error
     return signer

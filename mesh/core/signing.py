@@ -24,8 +24,8 @@ from mesh.errors import LocalError
 from mesh.limits import LOGS_PER_SIGNER_MAX
 
 _ADVICE: Final = (
-    "Nothing was signed, and what was signed before stays good. Start the program again: it opens new logs, and a tap "
-    "that was under way is finished from its stored intent. It is a fault of the program, so please report it"
+    "Nothing was signed, and earlier signatures remain valid. Restart the program: it opens new logs and completes "
+    "any interrupted tap from its stored intent. This is a bug, so please report it"
 )
 
 
@@ -81,10 +81,7 @@ class NotAStatement(RefusedToSign):
 def encode_statement(domain: object, message: bytes) -> bytes:
     """Prefix a message with its domain for signing, or raise :class:`NotAStatement`."""
     if type(domain) is not Domain:
-        raise NotAStatement(
-            f"asked to sign something as {domain!r}, which is not a known signature domain; entries are "
-            f"signed by sign_entry alone, which knows what was signed before. {_ADVICE}"
-        )
+        raise NotAStatement(f"{domain!r} is not a known signature domain; use sign_entry for entries. {_ADVICE}")
     return domain.value + message
 
 
@@ -128,43 +125,40 @@ class EquivocationGuard:
         """Register a new log. Reopening one would allow seq 1 to be signed again."""
         if log_id in self._opened:
             raise SeqAlreadySigned(
-                f"asked to open log {log_id.hex()} again with the same genesis: what was signed in it would be signed "
-                f"once more, and two entries at one seq are proof against this device. Start the program again"
+                f"refusing to open log {log_id.hex()} again with the same genesis: that would fork it. "
+                "Restart the program"
             )
         self._opened.add(log_id)
 
     def _require_genesis(self, prev: bytes, kind: int) -> None:
         if kind != Kind.GENESIS or prev != NO_PREV:
-            raise NoGenesis(f"asked to sign an entry 0 that does not open a log. {_ADVICE}")
+            raise NoGenesis(f"refusing to sign an entry 0 that does not open a log. {_ADVICE}")
         if len(self._opened) >= LOGS_PER_SIGNER_MAX:
-            raise TooManyOpenLogs(
-                f"this program opened {LOGS_PER_SIGNER_MAX} logs since its start, where three are usual. {_ADVICE}"
-            )
+            raise TooManyOpenLogs(f"this process has opened {LOGS_PER_SIGNER_MAX} logs; three is normal. {_ADVICE}")
 
     def _claim_seq(self, log_id: bytes, seq: int, prev: bytes, kind: int) -> None:
         head = self._heads.get(log_id)
         if head is None:
             raise NotOurLog(
-                f"asked to continue log {log_id.hex()}, which this process did not open. Another process, an earlier "
-                f"start or a copy of this device may have gone on in it, and a second entry at one seq would be proof "
-                f"against this device: its sales from there on would be untrusted. {_ADVICE}"
+                f"refusing to continue log {log_id.hex()}, which this process did not open. Another process "
+                f"or a cloned device may have extended it, and a fork would make later sales untrusted. {_ADVICE}"
             )
         if seq <= head.seq:
             raise SeqAlreadySigned(
-                f"asked to sign seq {seq} of log {log_id.hex()} again, after seq {head.seq}. Two entries at one seq "
-                f"are proof against this device: its sales from there on would be untrusted. {_ADVICE}"
+                f"refusing to sign seq {seq} of log {log_id.hex()} again, after seq {head.seq}. That would fork it "
+                f"and make later sales untrusted. {_ADVICE}"
             )
         if seq > head.seq + 1:
             raise SeqSkipped(
-                f"asked to sign seq {seq} of log {log_id.hex()} right after seq {head.seq}: the entries between could "
-                f"never follow, and peers would reject the rest. {_ADVICE}"
+                f"refusing to sign seq {seq} of log {log_id.hex()} right after seq {head.seq}: the gap could never "
+                f"be filled, and peers would reject the rest. {_ADVICE}"
             )
         if prev != head.id:
             raise NotTheLastEntry(
-                f"asked to sign seq {seq} of log {log_id.hex()} after another entry than the one signed before it: "
+                f"refusing to sign seq {seq} of log {log_id.hex()} whose prev is not the last signed entry: "
                 f"the chain would break and all later entries would be invalid. {_ADVICE}"
             )
         if kind == Kind.GENESIS:
-            raise NoGenesis(f"asked to sign a genesis at seq {seq} of log {log_id.hex()}. {_ADVICE}")
+            raise NoGenesis(f"refusing to sign a genesis at seq {seq} of log {log_id.hex()}. {_ADVICE}")
         # Close the log until signing succeeds, so that a retry after a key failure cannot sign this seq twice.
         del self._heads[log_id]

@@ -58,15 +58,15 @@ def verify_succession(data: bytes, root: VenueRoot) -> Succession:
                 epoch, superseded, verify_service_statement(data, certificate, Domain.SUCCESSION, root), data
             )
         case _:
-            raise BadSuccession("a succession is [version, epoch, superseded epochs, certificate]")
+            raise BadSuccession("a succession must be [version, epoch, superseded epochs, certificate]")
 
 
 def _validate(epoch: bytes, listed: list[Value]) -> tuple[bytes, ...]:
     superseded = [item for item in listed if isinstance(item, bytes) and len(item) == STORE_EPOCH_BYTES]
     if len(superseded) != len(listed) or len(epoch) != STORE_EPOCH_BYTES:
-        raise BadSuccession(f"an epoch has {STORE_EPOCH_BYTES} bytes")
+        raise BadSuccession(f"an epoch must have {STORE_EPOCH_BYTES} bytes")
     if len(superseded) > STORE_EPOCHS_MAX or superseded != sorted(set(superseded)):
-        raise BadSuccession(f"a succession lists at most {STORE_EPOCHS_MAX} distinct epochs, in ascending order")
+        raise BadSuccession(f"a succession must list at most {STORE_EPOCHS_MAX} distinct epochs, in ascending order")
     if epoch in superseded:
         raise BadSuccession("an epoch cannot supersede itself")
     return tuple(superseded)

@@ -32,7 +32,7 @@ _FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 def escape_formula(text: str) -> str:
     """Escape user text for a CSV cell, so that spreadsheets do not evaluate it as a formula.
 
-    >>> cell("=1+1"), cell("Beer")
+    >>> escape_formula("=1+1"), escape_formula("Beer")
     ("'=1+1", 'Beer')
     """
     return f"'{text}" if text.startswith(_FORMULA_PREFIXES) else text

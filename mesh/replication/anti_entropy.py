@@ -215,7 +215,7 @@ class BucketDiff:
 
 
 def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[messages.BucketLogs]:
-    """Yield our log digests for the buckets that differ from `theirs`, with whole buckets in each frame."""
+    """Yield our log digests for the buckets that differ from `theirs`. Only an oversized bucket spans frames."""
     ours = frontier.bucket_digests()
     buckets: set[int] = set()
     digests: list[bytes] = []

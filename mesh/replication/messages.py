@@ -306,12 +306,12 @@ def _hello(fields: Sequence[object]) -> Hello:
         ):
             return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(quarantine_digest))
         case _:
-            raise BadMessage("a hello is [0, version, venue id, zone, digest, quarantine digest]")
+            raise BadMessage("a hello must be [0, version, venue id, zone, digest, quarantine digest]")
 
 
 def _bytes(value: object, length: int) -> bytes:
     if type(value) is not bytes or len(value) != length:
-        raise BadMessage(f"{length} bytes are required here")
+        raise BadMessage(f"expected a byte string of length {length}")
     return value
 
 
@@ -334,19 +334,19 @@ def _bucket_set(value: bytes) -> frozenset[int]:
 
 def _count(value: object) -> int:
     if type(value) is not int or not 0 <= value < 2**63:
-        raise BadMessage("a count is an unsigned integer")
+        raise BadMessage("a count must be an unsigned integer")
     return value
 
 
 def _hops(value: object) -> int:
     if type(value) is not int or not 0 <= value <= HOPS_MAX:
-        raise BadMessage(f"a distance is 0 to {HOPS_MAX} hops")
+        raise BadMessage(f"a hop count must be 0 to {HOPS_MAX}")
     return value
 
 
 def _seq(value: object) -> int:
     if type(value) is not int or not 0 <= value <= ENTRY_SEQ_MAX:
-        raise BadMessage("a seq is an unsigned 32-bit integer")
+        raise BadMessage("a seq must be an unsigned 32-bit integer")
     return value
 
 
@@ -355,7 +355,7 @@ def _position(value: object) -> Position:
         case [seq, identifier]:
             return Position(_seq(seq), _id(identifier))
         case _:
-            raise BadMessage("a position is [seq, id(32)]")
+            raise BadMessage("a position must be [seq, id(32)]")
 
 
 def _announced(value: object) -> tuple[bytes, Position]:
@@ -363,7 +363,7 @@ def _announced(value: object) -> tuple[bytes, Position]:
         case [log_id, seq, identifier]:
             return _log_id(log_id), Position(_seq(seq), _id(identifier))
         case _:
-            raise BadMessage("an announced head is [log_id(16), seq, id(32)]")
+            raise BadMessage("an announced head must be [log_id(16), seq, id(32)]")
 
 
 def _height(value: object) -> tuple[bytes, int]:
@@ -371,7 +371,7 @@ def _height(value: object) -> tuple[bytes, int]:
         case [log_id, seq]:
             return _log_id(log_id), _seq(seq)
         case _:
-            raise BadMessage("an acknowledged log is [log_id(16), seq]")
+            raise BadMessage("an acknowledged log must be [log_id(16), seq]")
 
 
 def _summary(value: object) -> LogSummary:
@@ -379,7 +379,7 @@ def _summary(value: object) -> LogSummary:
         case [log_id, list(heads), list(detached)] if len(heads) + len(detached) <= BRANCHES_PER_LOG_MAX:
             return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_detached_segment, detached)))
         case _:
-            raise BadMessage("a log's summary is [log_id(16), heads, detached segments]")
+            raise BadMessage("a log's summary must be [log_id(16), heads, detached segments]")
 
 
 def _detached_segment(value: object) -> DetachedSegment:
@@ -387,4 +387,4 @@ def _detached_segment(value: object) -> DetachedSegment:
         case [from_seq, seq, identifier] if _seq(from_seq) <= _seq(seq):
             return DetachedSegment(_seq(from_seq), Position(_seq(seq), _id(identifier)))
         case _:
-            raise BadMessage("a detached segment is [from_seq, seq, id(32)]")
+            raise BadMessage("a detached segment must be [from_seq, seq, id(32)]")

@@ -32,7 +32,7 @@ def read_device_list(data: bytes, zones: Sequence[str]) -> list[DeviceAssignment
     try:
         sheet = read_sheet(data, COLUMNS, _REQUIRED)
     except BadSheet as error:
-        raise _bad_rows(str(error)) from error
+        raise _list_error(str(error)) from error
     problems: list[str] = []
     assignments: list[DeviceAssignment] = []
     lines: list[int] = []
@@ -45,11 +45,11 @@ def read_device_list(data: bytes, zones: Sequence[str]) -> list[DeviceAssignment
         assignments.append(assignment)
         lines.append(line)
     if not assignments:
-        problems.append("there is no device in it")
+        problems.append("the list has no devices")
     if len(assignments) > JOIN_DEVICES_MAX:
-        problems.insert(0, f"it has {len(assignments)} devices; at most {JOIN_DEVICES_MAX} fit one list")
+        problems.insert(0, f"the list has {len(assignments)} devices; the limit is {JOIN_DEVICES_MAX}")
     if problems:
-        raise _bad_rows(format_problems(problems))
+        raise _list_error(format_problems(problems))
     return assignments
 
 
@@ -60,15 +60,15 @@ def _parse_row(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[DeviceAs
         problems.append(f"{texts['name']!r}: {name_problem}")
     given = [role.lower() for role in _BETWEEN_ROLES.split(texts["roles"]) if role]
     if not given:
-        problems.append("no role: a device without one is let in and may do nothing")
+        problems.append("no role: a device needs at least one")
     problems += [
-        f"{role!r} is not a role{_suggestion(role, _ROLES)}; there are {', '.join(_ROLES)}"
+        f"{role!r} is not a role{_suggestion(role, _ROLES)}; choose from {', '.join(_ROLES)}"
         for role in given
         if role not in _ROLES
     ]
     zone = texts.get("zone") or None
     if zone is not None and zone not in zones:
-        problems.append(f"zone {zone!r} is not in the venue document{_suggestion(zone, zones)}")
+        problems.append(f"zone {zone!r} is not in the venue configuration{_suggestion(zone, zones)}")
     return DeviceAssignment(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
 
 
@@ -87,5 +87,5 @@ def _suggestion(word: str, known: Iterable[str]) -> str:
     return f" (did you mean {folded[close[0]]!r}?)" if close else ""
 
 
-def _bad_rows(mistakes: str) -> BadDeviceList:
-    return BadDeviceList(f"{mistakes}. No code was made: correct the list and give it again")
+def _list_error(problems: str) -> BadDeviceList:
+    return BadDeviceList(f"{problems}. No code was made: correct the list and try again")

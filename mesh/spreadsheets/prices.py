@@ -58,7 +58,7 @@ def read_prices(data: bytes, currency: Currency, rules: TaxRules = lambda prices
         sheet = read_sheet(data, COLUMNS, COLUMNS[:2])
         hours = _time_columns(sheet)
     except BadSheet as error:
-        raise _bad(str(error)) from error
+        raise _list_error(str(error)) from error
     problems: list[str] = []
     rows: list[PriceRow] = []
     lines: dict[str, int] = {}
@@ -68,24 +68,22 @@ def read_prices(data: bytes, currency: Currency, rules: TaxRules = lambda prices
             continue
         row = replace(row, hours=_timed_prices(cells, hours, currency, row_problems))
         if (width_error := sheet.misfit(cells)) is not None:
-            row_problems.insert(
-                0, f"{width_error} (a price with a comma stands in quotation marks, or semicolons separate)"
-            )
+            row_problems.insert(0, f"{width_error} (quote prices that contain a comma, or use semicolons)")
         first = lines.setdefault(row.name.casefold(), line)
         if first != line:
-            row_problems.append(f"{row.name!r} is in line {first} already")
+            row_problems.append(f"{row.name!r} duplicates line {first}")
         problems += [f"line {line}: {problem}" for problem in row_problems]
         rows.append(row)
     if not rows:
-        problems.append("there is no product in it")
+        problems.append("the list has no products")
     rows = _with_deposits(rows, lines, currency, problems)
     for name, problem in rules(rows):
         prefix = f"line {lines[name.casefold()]}: " if name.casefold() in lines else ""
         problems.append(f"{prefix}{problem}")
     if len(rows) > PRODUCTS_MAX:
-        problems.insert(0, f"it has {len(rows)} products; at most {PRODUCTS_MAX} fit")
+        problems.insert(0, f"the list has {len(rows)} products; the limit is {PRODUCTS_MAX}")
     if problems:
-        raise _bad(format_problems(problems))
+        raise _list_error(format_problems(problems))
     return rows
 
 
@@ -93,13 +91,13 @@ def _parse_row(texts: Mapping[str, str], currency: Currency) -> tuple[PriceRow, 
     problems: list[str] = []
     name, category = texts["product"], texts.get("category", "")
     if not 1 <= len(name) <= PRODUCT_NAME_CHARS_MAX or not name.isprintable():
-        problems.append(f"a product's name has 1 to {PRODUCT_NAME_CHARS_MAX} characters, not {name!r}")
+        problems.append(f"a product's name must have 1 to {PRODUCT_NAME_CHARS_MAX} characters, not {name!r}")
     if len(category) > PRODUCT_NAME_CHARS_MAX:
-        problems.append(f"a category has at most {PRODUCT_NAME_CHARS_MAX} characters")
+        problems.append(f"a category may have at most {PRODUCT_NAME_CHARS_MAX} characters")
     price_minor = _amount(texts["price"], currency, problems)
     staff_minor = _amount(texts["staff"], currency, problems) if texts.get("staff") else None
     if staff_minor is not None and staff_minor > price_minor:
-        problems.append(f"staff pays more than guests: {texts['staff']}")
+        problems.append(f"the staff price exceeds the regular price: {texts['staff']}")
     rate, away = (_rate(texts.get(column, ""), problems) for column in ("vat", "vat away"))
     away = None if away == rate else away
     bars = tuple(filter(None, (bar.strip() for bar in texts.get("bars", "").split(","))))
@@ -119,7 +117,7 @@ def _rate(stated: str, problems: list[str]) -> int | None:
         return None
     match = _RATE.fullmatch(stated)
     if match is None or stated.startswith(("0.", "0,")):
-        problems.append(f"VAT is a percentage like 20 or 5.5, not {stated!r}")
+        problems.append(f"VAT must be a percentage like 20 or 5.5, not {stated!r}")
         return None
     return int(match[1]) * 100 + int((match[2] or "0").ljust(2, "0"))
 
@@ -141,10 +139,10 @@ def _time_columns(sheet: Sheet) -> dict[int, tuple[int, int]]:
             continue
         start, end = (int(match[index]) * 60 + int(match[index + 1] or 0) for index in (1, 3))
         if start >= 24 * 60 or end > 24 * 60 or start == end or max(match[2] or "", match[4] or "") >= "60":
-            raise BadSheet(f"line {sheet.header}: {name!r} is no time of day: write it like 17:00-18:30")
+            raise BadSheet(f"line {sheet.header}: {name!r} is not a time range like 17:00-18:30")
         found[index] = start, end
     if len(found) > PRICE_HOURS_MAX:
-        raise BadSheet(f"line {sheet.header}: there are {len(found)} times of day; at most {PRICE_HOURS_MAX} fit")
+        raise BadSheet(f"line {sheet.header}: {len(found)} time ranges; the limit is {PRICE_HOURS_MAX}")
     return found
 
 
@@ -173,9 +171,7 @@ def _with_deposits(
                 amounts[product.deposit] = currency.parse(product.deposit)
             except BadAmount:
                 line = lines[product.name.casefold()]
-                problems.append(
-                    f"line {line}: the deposit {product.deposit!r} is neither an amount nor a line of this list"
-                )
+                problems.append(f"line {line}: the deposit {product.deposit!r} is neither an amount nor a product")
                 amounts[product.deposit] = 0
     distinct = sorted({amount for amount in amounts.values() if amount})
     named = {
@@ -190,5 +186,5 @@ def _with_deposits(
     return [*resolved, *(PriceRow(name, "", amount, None) for amount, name in named.items())]
 
 
-def _bad(mistakes: str) -> BadPrices:
-    return BadPrices(f"{mistakes}. Nothing was published: correct the list and give it again")
+def _list_error(problems: str) -> BadPrices:
+    return BadPrices(f"{problems}. Nothing was published: correct the list and try again")

@@ -50,7 +50,7 @@ class Sheet:
         filled = len(_trimmed(cells))
         if filled <= self.width <= len(cells):
             return None
-        return f"{max(filled, min(len(cells), self.width))} cells where line {self.header} has {self.width}"
+        return f"expected {self.width} cells as in line {self.header}, found {max(filled, min(len(cells), self.width))}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,9 +100,7 @@ def _table(text: str, known: frozenset[str]) -> _Table:
         tables.append(_Table(rows, header, count_known(rows[header][1])))
     best = max(tables, key=lambda table: table.named, default=None)
     if best is None or (first_error is not None and best.named == 0):
-        raise BadSheet(
-            f"the list cannot be read as CSV ({first_error}): a quotation mark is open somewhere"
-        ) from first_error
+        raise BadSheet(f"the list cannot be read as CSV ({first_error}): check the quotation marks") from first_error
     return best
 
 
@@ -121,11 +119,11 @@ def _columns(line: int, header: list[str], known: Sequence[str], required: Seque
     names = [_column(cell) for cell in header]
     missing = [name for name in known if name not in names]
     problems = [
-        f"column {name!r} is not known (did you mean {close[0]!r}?)"
+        f"unknown column {name!r} (did you mean {close[0]!r}?)"
         for name in names
         if name not in known and (close := difflib.get_close_matches(name, missing, n=1, cutoff=_MISSPELT))
-    ] + [f"column {name!r} is there twice" for name in known if names.count(name) > 1]
-    problems += [f"there is no column {name!r}" for name in required if name in missing]
+    ] + [f"duplicate column {name!r}" for name in known if names.count(name) > 1]
+    problems += [f"missing column {name!r}" for name in required if name in missing]
     if problems:
         raise BadSheet(format_problems([f"line {line}: {problem}" for problem in problems]))
     return {name: names.index(name) for name in known if name in names}

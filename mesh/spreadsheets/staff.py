@@ -34,7 +34,7 @@ def read_staff(data: bytes) -> list[StaffRow]:
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS[:1])
     except BadSheet as error:
-        raise _bad(str(error)) from error
+        raise _list_error(str(error)) from error
     problems: list[str] = []
     rows: list[StaffRow] = []
     lines: dict[str, int] = {}
@@ -43,22 +43,22 @@ def read_staff(data: bytes) -> list[StaffRow]:
         pin = texts.get("pin", "")
         person = StaffRow(texts["name"], pin.zfill(PIN_DIGITS_MIN) if pin else "")
         if not 1 <= len(person.name) <= NAME_CHARS_MAX or not person.name.isprintable():
-            problems.append(f"line {line}: a name has 1 to {NAME_CHARS_MAX} characters, not {person.name!r}")
+            problems.append(f"line {line}: a name must have 1 to {NAME_CHARS_MAX} characters, not {person.name!r}")
         if person.pin and not (person.pin.isascii() and person.pin.isdecimal() and len(person.pin) <= PIN_DIGITS_MAX):
-            problems.append(f"line {line}: a PIN has {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {pin!r}")
+            problems.append(f"line {line}: a PIN must have {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {pin!r}")
         for key in filter(None, (f"name {person.name.casefold()}", person.pin and f"PIN {person.pin}")):
             first = lines.setdefault(key, line)
             if first != line:
-                problems.append(f"line {line}: its {key.split()[0]} is in line {first} already")
+                problems.append(f"line {line}: the {key.split()[0]} duplicates line {first}")
         rows.append(person)
     if not rows:
-        problems.append("there is nobody in it")
+        problems.append("the list has no staff")
     if len(rows) > STAFF_MAX:
-        problems.insert(0, f"it has {len(rows)} people; at most {STAFF_MAX} fit")
+        problems.insert(0, f"the list has {len(rows)} people; the limit is {STAFF_MAX}")
     if problems:
-        raise _bad(format_problems(problems))
+        raise _list_error(format_problems(problems))
     return rows
 
 
-def _bad(mistakes: str) -> BadStaffList:
-    return BadStaffList(f"{mistakes}. Nothing was published: correct the list and give it again")
+def _list_error(problems: str) -> BadStaffList:
+    return BadStaffList(f"{problems}. Nothing was published: correct the list and try again")

@@ -31,7 +31,7 @@ def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) ->
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS)
     except BadSheet as error:
-        raise _bad(str(error)) from error
+        raise _list_error(str(error)) from error
     numbers = {name.casefold(): number for name, number in products.items()}
     problems: list[str] = []
     quantities: dict[tuple[str, int], int] = {}
@@ -45,21 +45,19 @@ def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) ->
         if problem is None:
             problem = check_device_name(bar) or (None if product else _unknown(texts["product"], products))
         if problem is None and number is None:
-            problem = (
-                f"{texts['number']!r} is no whole number up to {STOCK_NUMBER_MAX}, like 24, or -24 for what goes away"
-            )
+            problem = f"{texts['number']!r} is no whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
         if problem is None and lines.setdefault((bar, product), line) != line:
-            problem = f"{texts['product']} for {bar} is in line {lines[bar, product]} already: write one sum"
+            problem = f"{texts['product']} for {bar} duplicates line {lines[bar, product]}: combine them"
         if problem is not None:
             problems.append(f"line {line}: {problem}")
         elif number:
             quantities[bar, product] = number
     if not problems and not quantities:
-        problems.append("there is nothing in it")
+        problems.append("the list has no quantities")
     if len(quantities) > STOCK_ROWS_MAX:
-        problems.insert(0, f"it has {len(quantities)} lines, and at most {STOCK_ROWS_MAX} fit: make two lists of it")
+        problems.insert(0, f"the list has {len(quantities)} lines; the limit is {STOCK_ROWS_MAX}, so split it")
     if problems:
-        raise _bad(format_problems(problems))
+        raise _list_error(format_problems(problems))
     return quantities
 
 
@@ -76,5 +74,5 @@ def _unknown(name: str, products: Mapping[str, int]) -> str:
     return f"{name!r} is not on the price list" + (f" (did you mean {close[0]!r}?)" if close else "")
 
 
-def _bad(mistakes: str) -> BadStock:
-    return BadStock(f"{mistakes}. Nothing was recorded: correct the list and give it again")
+def _list_error(problems: str) -> BadStock:
+    return BadStock(f"{problems}. Nothing was recorded: correct the list and try again")

@@ -334,13 +334,13 @@ def test_generations_are_good_up_to_their_bound_and_no_further() -> None:
     for generation in (1, BUNDLE_GENERATION_MAX):
         assert bundle_key.decode_sealed_keys(body([], generation=generation)).name == bundle_key.KeyName(generation, ID)
     for generation in (0, -1, BUNDLE_GENERATION_MAX + 1):
-        with pytest.raises(bundle_key.BadBundleKey, match="generations are"):
+        with pytest.raises(bundle_key.BadBundleKey, match="generation must be"):
             bundle_key.decode_sealed_keys(body([], generation=generation))
 
 
 @pytest.mark.parametrize("identifier", [b"", ID[:15], ID + b"\x00"])
 def test_key_id_of_the_wrong_length_is_refused(identifier: bytes) -> None:
-    with pytest.raises(bundle_key.BadBundleKey, match="id has 16 bytes"):
+    with pytest.raises(bundle_key.BadBundleKey, match="key id 16 bytes"):
         bundle_key.decode_sealed_keys(body([], identifier=identifier))
 
 
@@ -349,13 +349,13 @@ def test_key_id_of_the_wrong_length_is_refused(identifier: bytes) -> None:
     [
         (body([], version=2), "version 2"),
         (body([], version=0), "version 0"),
-        (body([], version=True), "a bundle key is"),
-        (body([], generation=True), "a bundle key is"),
-        (body([], generation="1"), "a bundle key is"),
-        (body([], identifier="I" * 16), "a bundle key is"),
-        (body(None), "a bundle key is"),
-        (encode([1, 3, ID]), "a bundle key is"),
-        (encode([1, 3, ID, [], 0]), "a bundle key is"),
+        (body([], version=True), "a bundle key must be"),
+        (body([], generation=True), "a bundle key must be"),
+        (body([], generation="1"), "a bundle key must be"),
+        (body([], identifier="I" * 16), "a bundle key must be"),
+        (body(None), "a bundle key must be"),
+        (encode([1, 3, ID]), "a bundle key must be"),
+        (encode([1, 3, ID, [], 0]), "a bundle key must be"),
     ],
 )
 def test_body_with_a_wrong_shape_is_invalid(data: bytes, said: str) -> None:
@@ -379,7 +379,7 @@ def test_box_with_a_wrong_shape_invalidates_the_entry_wherever_it_stands(pair: V
     first: Value = [b"\x05", DUMMY_BOX]
     alone: list[Value] = [pair]
     for pairs in (alone, [first, pair]):
-        with pytest.raises(bundle_key.BadBundleKey, match="a box is"):
+        with pytest.raises(bundle_key.BadBundleKey, match="a box must be"):
             bundle_key.decode_sealed_keys(body(pairs))
 
 

@@ -498,7 +498,7 @@ def test_root_is_self_issued_self_signed_and_an_authority() -> None:
         certificate.parse_venue_root(forged_root(issuer="Riverside"))
     with pytest.raises(certificate.NotRoot, match="device's certificate"):
         certificate.parse_venue_root(forged_root([(PLAIN, True)]))
-    with pytest.raises(certificate.NotRoot, match="does not say"):
+    with pytest.raises(certificate.NotRoot, match="lacks basic constraints"):
         certificate.parse_venue_root(forged_root([]))
     with pytest.raises(certificate.NotEd25519, match="root"):
         certificate.parse_venue_root(forged_root(signer=P256))

@@ -19,7 +19,7 @@ def test_name_that_can_be_read_aloud_is_good(name: str) -> None:
 
 
 def test_name_has_one_to_64_characters() -> None:
-    said = f"a device's name has 1 to {NAME_CHARS_MAX} characters"
+    said = f"a device's name must have 1 to {NAME_CHARS_MAX} characters"
     assert [check_device_name(name) for name in ("", "x" * 65, "x" * 1000)] == [said] * 3
     assert check_device_name("x" * 64) is check_device_name("x") is None
 
@@ -44,7 +44,7 @@ def test_name_has_one_to_64_characters() -> None:
     ],
 )
 def test_name_that_hides_something_or_has_two_spellings_is_refused(name: str) -> None:
-    assert check_device_name(name) == "a device's name is printable text (Unicode NFC) without spaces at its ends"
+    assert check_device_name(name) == "a device's name must be printable NFC text without surrounding spaces"
 
 
 @pytest.mark.parametrize(

@@ -102,11 +102,11 @@ def test_proof_from_another_domain_is_refused() -> None:
         ([1, "Bar A", LINK[:31], LOG], "32 bytes"),
         ([1, "Bar A", LINK, LOG + b"\x00"], "32 bytes"),
         ([1, "Bar A", LINK, LINK], "same key"),
-        ([1, b"Bar A", LINK, LOG], "a request is"),
-        (["1", "Bar A", LINK, LOG], "a request is"),
-        ([1, "Bar A", None, LOG], "a request is"),
-        ([1, "Bar A", LINK], "a request is"),
-        ([1, "Bar A", LINK, LOG, 0], "a request is"),
+        ([1, b"Bar A", LINK, LOG], "a request must be"),
+        (["1", "Bar A", LINK, LOG], "a request must be"),
+        ([1, "Bar A", None, LOG], "a request must be"),
+        ([1, "Bar A", LINK], "a request must be"),
+        ([1, "Bar A", LINK, LOG, 0], "a request must be"),
     ],
 )
 def test_request_with_a_wrong_shape_is_refused_though_its_proofs_are_good(fields: list[Value], said: str) -> None:
@@ -177,11 +177,11 @@ def test_bootstrap_bundle_batch_that_is_no_byte_string_invalidates_the_response(
         ([2, VENUE.root.der, BAR.certificate.der, []], "version 2"),
         ([0, VENUE.root.der, BAR.certificate.der, []], "version 0"),
         ([True, VENUE.root.der, BAR.certificate.der, []], "version"),
-        ([1, VENUE.root.der, BAR.certificate.der], "an enrolment response is"),
-        ([1, VENUE.root.der, BAR.certificate.der, [], 0], "an enrolment response is"),
-        ([1, VENUE.root.der, BAR.certificate.der, None], "an enrolment response is"),
-        ([1, None, BAR.certificate.der, []], "an enrolment response is"),
-        ([1, VENUE.root.der, "der", []], "an enrolment response is"),
+        ([1, VENUE.root.der, BAR.certificate.der], "a response must be"),
+        ([1, VENUE.root.der, BAR.certificate.der, [], 0], "a response must be"),
+        ([1, VENUE.root.der, BAR.certificate.der, None], "a response must be"),
+        ([1, None, BAR.certificate.der, []], "a response must be"),
+        ([1, VENUE.root.der, "der", []], "a response must be"),
     ],
 )
 def test_response_with_a_wrong_shape_is_refused(fields: list[Value], said: str) -> None:
@@ -209,7 +209,7 @@ def test_bootstrap_bundle_has_the_specified_encoding_and_is_read_back_in_order()
 
 @pytest.mark.parametrize("fields", [[2, []], [0, []], [True, []], [1], [1, None], [1, [], 0], ["1", []], []])
 def test_bootstrap_bundle_with_a_wrong_shape_is_refused(fields: list[Value]) -> None:
-    with pytest.raises(enrolment.BadEnrolmentResponse, match="a starter file is"):
+    with pytest.raises(enrolment.BadEnrolmentResponse, match="a starter file must be"):
         enrolment.parse_bootstrap_bundle(encode(fields))
 
 

@@ -170,7 +170,7 @@ def test_code_is_good_for_the_device_that_used_it_and_for_no_other() -> None:
 def test_code_past_its_time_gives_no_assignment_but_its_device_still_gets_its_response() -> None:
     line = join.JoinSheetLine(BAR_A, bytes(32), 100)
     assert join.code_refusal(line, [], 100.0) is None
-    assert "past its time" in (join.code_refusal(line, [], 101.0) or "")
+    assert "has expired" in (join.code_refusal(line, [], 101.0) or "")
     joined = Venue().device("Bar A", Role.READER).certificate
     assert join.code_refusal(line, [joined], 101.0) is None
 
@@ -243,13 +243,16 @@ def test_list_is_read_as_any_spreadsheet_writes_it(text: str, mark: bytes) -> No
         ("name,roles\nBar A,raeder\n", "line 2: 'raeder' is not a role (did you mean 'reader'?)"),
         ("name,roles\nBar A,\n", "line 2: no role"),
         ("name,roles\n,reader\n", "line 2: '': a device's name"),
-        ("name,roles,zone\nBar A,reader,nroth\n", "zone 'nroth' is not in the venue document (did you mean 'north'?)"),
-        ("name,roles\nBar A,reader,north\n", "line 2: 3 cells where line 1 has 2"),
-        ("name,rolls\nBar A,reader\n", "line 1: column 'rolls' is not known (did you mean 'roles'?)"),
-        ("Bar A,reader\nBar B,reader\n", "line 1: there is no column 'name'"),
-        ("name,roles,name\nBar A,reader,x\n", "column 'name' is there twice"),
-        ("name,roles\n", "there is no device in it"),
-        ("", "there is no column 'name'"),
+        (
+            "name,roles,zone\nBar A,reader,nroth\n",
+            "zone 'nroth' is not in the venue configuration (did you mean 'north'?)",
+        ),
+        ("name,roles\nBar A,reader,north\n", "line 2: expected 2 cells as in line 1, found 3"),
+        ("name,rolls\nBar A,reader\n", "line 1: unknown column 'rolls' (did you mean 'roles'?)"),
+        ("Bar A,reader\nBar B,reader\n", "line 1: missing column 'name'"),
+        ("name,roles,name\nBar A,reader,x\n", "duplicate column 'name'"),
+        ("name,roles\n", "the list has no devices"),
+        ("", "missing column 'name'"),
         ('name,roles\n"Bar A,reader\n', "quotation mark"),
     ],
 )
@@ -328,19 +331,19 @@ def test_assignment_at_the_edge_of_its_bounds_is_taken() -> None:
         ([1, "Bar A", ["reader"]], "another version"),
         ([1, "Bar A", ["reader"], None, 0], "another version"),
         ([], "another version"),
-        ([1, "", ["reader"], None], "an assignment is"),
-        ([1, " Bar A", ["reader"], None], "an assignment is"),
-        ([1, b"Bar A", ["reader"], None], "an assignment is"),
-        ([1, "Bar A", [], None], "an assignment is"),
-        ([1, "Bar A", "reader", None], "an assignment is"),
-        ([1, "Bar A", ["reader"] * 17, None], "an assignment is"),
-        ([1, "Bar A", ["reader"] * 16, None], "roles are"),
-        ([1, "Bar A", ["reader", "reader"], None], "roles are"),
-        ([1, "Bar A", ["till", "reader"], None], "roles are"),
-        ([1, "Bar A", ["reader", "wizard"], None], "roles are"),
-        ([1, "Bar A", ["reader", 7], None], "roles are"),
-        ([1, "Bar A", [b"reader"], None], "roles are"),
-        ([1, "Bar A", [["reader"]], None], "roles are"),
+        ([1, "", ["reader"], None], "an assignment must be"),
+        ([1, " Bar A", ["reader"], None], "an assignment must be"),
+        ([1, b"Bar A", ["reader"], None], "an assignment must be"),
+        ([1, "Bar A", [], None], "an assignment must be"),
+        ([1, "Bar A", "reader", None], "an assignment must be"),
+        ([1, "Bar A", ["reader"] * 17, None], "an assignment must be"),
+        ([1, "Bar A", ["reader"] * 16, None], "roles must be"),
+        ([1, "Bar A", ["reader", "reader"], None], "roles must be"),
+        ([1, "Bar A", ["till", "reader"], None], "roles must be"),
+        ([1, "Bar A", ["reader", "wizard"], None], "roles must be"),
+        ([1, "Bar A", ["reader", 7], None], "roles must be"),
+        ([1, "Bar A", [b"reader"], None], "roles must be"),
+        ([1, "Bar A", [["reader"]], None], "roles must be"),
         ([1, "Bar A", ["reader"], ""], "a zone's name"),
         ([1, "Bar A", ["reader"], "z" * (ZONE_CHARS_MAX + 1)], "a zone's name"),
         ([1, "Bar A", ["reader"], "no\nrth"], "a zone's name"),
@@ -404,17 +407,17 @@ def test_sheet_has_the_specified_encoding_and_is_read_back_line_by_line() -> Non
         (["Bar A", ["reader"], None, DIGEST, -1], "code's expiry"),
         (["Bar A", ["reader"], None, DIGEST, True], "code's expiry"),
         (["Bar A", ["reader"], None, DIGEST, False], "code's expiry"),
-        (["Bar A", ["reader"], None, DIGEST[:31], 5], "digest has 32 bytes"),
-        (["Bar A", ["reader"], None, DIGEST + b"\x00", 5], "digest has 32 bytes"),
-        (["Bar A", ["reader"], None, b"", 5], "digest has 32 bytes"),
-        (["Bar A", ["reader"], None, "D" * 32, 5], "a line of a sheet is"),
-        (["Bar A", ["reader"], None, DIGEST, "5"], "a line of a sheet is"),
-        (["Bar A", ["reader"], None, DIGEST], "a line of a sheet is"),
-        (["Bar A", ["reader"], None, DIGEST, 5, 5], "a line of a sheet is"),
-        (None, "a line of a sheet is"),
-        (["", ["reader"], None, DIGEST, 5], "an assignment is"),
-        (["Bar A", [], None, DIGEST, 5], "an assignment is"),
-        (["Bar A", ["wizard"], None, DIGEST, 5], "roles are"),
+        (["Bar A", ["reader"], None, DIGEST[:31], 5], "digest must have 32 bytes"),
+        (["Bar A", ["reader"], None, DIGEST + b"\x00", 5], "digest must have 32 bytes"),
+        (["Bar A", ["reader"], None, b"", 5], "digest must have 32 bytes"),
+        (["Bar A", ["reader"], None, "D" * 32, 5], "a sheet line must be"),
+        (["Bar A", ["reader"], None, DIGEST, "5"], "a sheet line must be"),
+        (["Bar A", ["reader"], None, DIGEST], "a sheet line must be"),
+        (["Bar A", ["reader"], None, DIGEST, 5, 5], "a sheet line must be"),
+        (None, "a sheet line must be"),
+        (["", ["reader"], None, DIGEST, 5], "an assignment must be"),
+        (["Bar A", [], None, DIGEST, 5], "an assignment must be"),
+        (["Bar A", ["wizard"], None, DIGEST, 5], "roles must be"),
         (["Bar A", ["reader"], "", DIGEST, 5], "a zone's name"),
     ],
 )
@@ -426,7 +429,7 @@ def test_line_with_a_wrong_shape_invalidates_its_sheet(row: Value, said: str) ->
 
 @pytest.mark.parametrize("fields", [[2, []], [0, []], [True, []], [1], [1, None], [1, [], 0], ["1", []]])
 def test_sheet_with_a_wrong_shape_is_refused(fields: list[Value]) -> None:
-    with pytest.raises(join.BadJoinSheet, match="a sheet of join codes is"):
+    with pytest.raises(join.BadJoinSheet, match="a sheet of join codes must be"):
         join.parse_sheet(encode(fields))
 
 
@@ -497,10 +500,10 @@ def test_joined_comes_before_withdrawn_and_withdrawn_before_past() -> None:
 
 def test_whoever_gives_no_good_code_is_told_what_to_do() -> None:
     assert join.code_refusal(None, [], 0.0) == (
-        "this code is not on any sheet, or a newer one replaced it. Print the device a new one"
+        "this code is not on any sheet, or a newer one replaced it. Print a new code"
     )
     assert join.code_refusal(join.JoinSheetLine(BAR, DIGEST, 1), [], 2.0) == (
-        "the code for 'Bar A' is past its time. Print the device a new one"
+        "the code for 'Bar A' has expired. Print a new code"
     )
 
 
@@ -521,8 +524,8 @@ def test_request_with_any_other_key_is_refused_with_the_fingerprint_of_who_has_t
     keys: tuple[bytes, bytes],
 ) -> None:
     assert join.request_refusal(BAR, EnrolmentRequest("Bar A", *keys), HOLDER) == (
-        f"the code for 'Bar A' was used already, by a device with the fingerprint {HOLDER.fingerprint}. If that "
-        "was yours and lost its disk, retire it in the office; if it was not, somebody else had this paper: revoke it. "
+        f"the code for 'Bar A' was already used by a device with the fingerprint {HOLDER.fingerprint}. If that "
+        "device is yours and lost its disk, retire it in the office; otherwise the code has leaked, so revoke it. "
         "Then print a new code"
     )
 

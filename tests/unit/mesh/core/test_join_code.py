@@ -81,13 +81,13 @@ def test_code_is_read_however_it_is_typed(typed: str) -> None:
 @pytest.mark.parametrize(
     ("typed", "said"),
     [
-        ("", "25 characters, this has 0"),
-        ("-", "25 characters, this has 0"),
-        ("0" * 24, "25 characters, this has 24"),
-        ("0" * 26, "25 characters, this has 26"),
-        ("0" * 24 + "U", "has no U in it"),
-        ("0" * 22 + "Üu!", "has no ! or U or Ü in it"),
-        ("000G4.0R40M", "has no . in it"),
+        ("", "25 characters, not 0"),
+        ("-", "25 characters, not 0"),
+        ("0" * 24, "25 characters, not 24"),
+        ("0" * 26, "25 characters, not 26"),
+        ("0" * 24 + "U", "cannot contain U:"),
+        ("0" * 22 + "Üu!", "cannot contain ! or U or Ü:"),
+        ("000G4.0R40M", "cannot contain .:"),
         ("0" * 24 + "1", "one of the characters is wrong"),
         ("1" + "0" * 24, "one of the characters is wrong"),
         ("00G04-0R40M-30E20-9185G-R38EV", "two are swapped"),
@@ -151,7 +151,7 @@ def test_welcome_certificate_is_self_signed_and_named_for_the_venue() -> None:
     "names", [(), (VENUE_ID.hex(), VENUE_ID.hex()), (VENUE_ID.hex()[:-2],), (VENUE_ID.hex()[:62], "x"), ("00",)]
 )
 def test_certificate_that_names_no_venue_is_not_welcome(names: tuple[str, ...]) -> None:
-    with pytest.raises(join_code.BadWelcomeCertificate, match="names no venue"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="no venue id"):
         join_code.welcome_venue(shown(*names))
 
 
@@ -159,12 +159,12 @@ def test_certificate_that_names_no_venue_is_not_welcome(names: tuple[str, ...]) 
     "der", [b"", b"\x30", shown("xyz"), shown("Bar A"), shown(VENUE_ID.hex())[:-1], shown(VENUE_ID.hex()) + b"\x00"]
 )
 def test_what_is_no_certificate_of_an_office_is_not_welcome(der: bytes) -> None:
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not one that an office shows"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
         join_code.welcome_venue(der)
 
 
 def test_certificate_of_the_largest_size_is_examined_and_one_byte_more_is_not() -> None:
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not one that an office shows"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
         join_code.welcome_venue(b"\x30" * CERTIFICATE_BYTES_MAX)
     with pytest.raises(join_code.BadWelcomeCertificate, match=f"{CERTIFICATE_BYTES_MAX + 1} bytes"):
         join_code.welcome_venue(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))

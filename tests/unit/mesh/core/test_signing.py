@@ -108,7 +108,7 @@ def test_logs_are_remembered_apart(signer: Signer) -> None:
     (money, money_id), (control, control_id) = signer.open(b"money"), signer.open(b"control")
     signer.sign(log_id=money, seq=1, prev=money_id)
     assert (signer.memory.next_seq(money), signer.memory.next_seq(control)) == (2, 1)
-    signer.refuses(NotTheLastEntry, "after another entry", log_id=control, seq=1, prev=money_id)
+    signer.refuses(NotTheLastEntry, "not the last signed", log_id=control, seq=1, prev=money_id)
     signer.sign(log_id=control, seq=1, prev=control_id)
     assert (signer.memory.next_seq(money), signer.memory.next_seq(control)) == (2, 2)
 
@@ -137,7 +137,7 @@ def test_prev_is_the_id_of_the_entry_signed_last_and_no_other(signer: Signer) ->
     log_id, genesis_id = signer.open()
     first = id_of(signer.sign(log_id=log_id, seq=1, prev=genesis_id))
     for prev in (genesis_id, NO_PREV, first[:-1] + bytes([first[-1] ^ 1])):
-        signer.refuses(NotTheLastEntry, "after another entry", log_id=log_id, seq=2, prev=prev)
+        signer.refuses(NotTheLastEntry, "not the last signed", log_id=log_id, seq=2, prev=prev)
     assert signer.memory.next_seq(log_id) == 2
 
 
@@ -160,7 +160,7 @@ def test_of_several_faults_the_most_dangerous_is_named(signer: Signer) -> None:
     signer.sign(log_id=log_id, seq=1, prev=genesis_id)
     signer.refuses(SeqAlreadySigned, "again", log_id=log_id, seq=1, prev=NO_PREV, kind=GENESIS)
     signer.refuses(SeqSkipped, "right after", log_id=log_id, seq=3, prev=NO_PREV, kind=GENESIS)
-    signer.refuses(NotTheLastEntry, "another entry", log_id=log_id, seq=2, prev=NO_PREV, kind=GENESIS)
+    signer.refuses(NotTheLastEntry, "not the last signed", log_id=log_id, seq=2, prev=NO_PREV, kind=GENESIS)
 
 
 @pytest.mark.parametrize("fields", [{"seq": -1}, {"log_id": b"\x01"}, {"kind": 2**16}, {"time_ms": -1}, {"prev": b""}])
@@ -222,4 +222,4 @@ def test_only_a_domain_is_a_domain(domain: object) -> None:
 def test_refusal_says_what_it_means_for_the_money(
     signer: Signer, error: type[RefusedToSign], fields: dict[str, Any]
 ) -> None:
-    signer.refuses(error, "Nothing was signed, and what was signed before stays good", **fields)
+    signer.refuses(error, "Nothing was signed, and earlier signatures remain valid", **fields)

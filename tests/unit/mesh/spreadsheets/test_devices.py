@@ -13,7 +13,7 @@ from mesh.spreadsheets.devices import BadDeviceList, read_device_list
 
 ZONES: Final = ("north", "south")
 ROLES: Final = "reader, till, manager, courier, gateway, settlement"
-AGAIN: Final = ". No code was made: correct the list and give it again"
+AGAIN: Final = ". No code was made: correct the list and try again"
 
 
 def said(text: str, zones: tuple[str, ...] = ZONES) -> str:
@@ -105,17 +105,17 @@ def test_every_role_can_be_given_in_any_case(role: Role) -> None:
     [
         (
             "name,rolls\nBar A,reader\n",
-            "line 1: column 'rolls' is not known (did you mean 'roles'?); line 1: there is no column 'roles'",
+            "line 1: unknown column 'rolls' (did you mean 'roles'?); line 1: missing column 'roles'",
         ),
-        ("name,roles,zoen\nBar A,reader,\n", "line 1: column 'zoen' is not known (did you mean 'zone'?)"),
+        ("name,roles,zoen\nBar A,reader,\n", "line 1: unknown column 'zoen' (did you mean 'zone'?)"),
         (
             "Readers 2026\n\nname;rolls\n",
-            "line 3: column 'rolls' is not known (did you mean 'roles'?); line 3: there is no column 'roles'",
+            "line 3: unknown column 'rolls' (did you mean 'roles'?); line 3: missing column 'roles'",
         ),
-        ("name,roles,name\nBar A,reader,x\n", "line 1: column 'name' is there twice"),
-        ("name,roles,zone,zone\nBar A,reader,,\n", "line 1: column 'zone' is there twice"),
-        ("zone\nnorth\n", "line 1: there is no column 'name'; line 1: there is no column 'roles'"),
-        ("", "line 1: there is no column 'name'; line 1: there is no column 'roles'"),
+        ("name,roles,name\nBar A,reader,x\n", "line 1: duplicate column 'name'"),
+        ("name,roles,zone,zone\nBar A,reader,,\n", "line 1: duplicate column 'zone'"),
+        ("zone\nnorth\n", "line 1: missing column 'name'; line 1: missing column 'roles'"),
+        ("", "line 1: missing column 'name'; line 1: missing column 'roles'"),
     ],
 )
 def test_mistake_in_the_first_line_is_named_before_any_other(text: str, problems: str) -> None:
@@ -125,18 +125,18 @@ def test_mistake_in_the_first_line_is_named_before_any_other(text: str, problems
 @pytest.mark.parametrize(
     ("line", "problem"),
     [
-        ("Bar A,reader,north,x", "4 cells where line 1 has 3"),
-        ("Bar A,reader", "2 cells where line 1 has 3"),
-        (",reader,", "'': a device's name has 1 to 64 characters"),
-        ("Bar\x07A,reader,", "'Bar\\x07A': a device's name is printable text (Unicode NFC) without spaces at its ends"),
-        ("Bar A,,", "no role: a device without one is let in and may do nothing"),
-        ("Bar A,+ /,", "no role: a device without one is let in and may do nothing"),
-        ("Bar A,raeder,", f"'raeder' is not a role (did you mean 'reader'?); there are {ROLES}"),
-        ("Bar A,Raeder,", f"'raeder' is not a role (did you mean 'reader'?); there are {ROLES}"),
-        ("Bar A,xyzzy,", f"'xyzzy' is not a role; there are {ROLES}"),
-        ("Bar A,reader,nroth", "zone 'nroth' is not in the venue document (did you mean 'north'?)"),
-        ("Bar A,reader,xyzzy", "zone 'xyzzy' is not in the venue document"),
-        ("Bar A,reader,NORTH", "zone 'NORTH' is not in the venue document (did you mean 'north'?)"),
+        ("Bar A,reader,north,x", "expected 3 cells as in line 1, found 4"),
+        ("Bar A,reader", "expected 3 cells as in line 1, found 2"),
+        (",reader,", "'': a device's name must have 1 to 64 characters"),
+        ("Bar\x07A,reader,", "'Bar\\x07A': a device's name must be printable NFC text without surrounding spaces"),
+        ("Bar A,,", "no role: a device needs at least one"),
+        ("Bar A,+ /,", "no role: a device needs at least one"),
+        ("Bar A,raeder,", f"'raeder' is not a role (did you mean 'reader'?); choose from {ROLES}"),
+        ("Bar A,Raeder,", f"'raeder' is not a role (did you mean 'reader'?); choose from {ROLES}"),
+        ("Bar A,xyzzy,", f"'xyzzy' is not a role; choose from {ROLES}"),
+        ("Bar A,reader,nroth", "zone 'nroth' is not in the venue configuration (did you mean 'north'?)"),
+        ("Bar A,reader,xyzzy", "zone 'xyzzy' is not in the venue configuration"),
+        ("Bar A,reader,NORTH", "zone 'NORTH' is not in the venue configuration (did you mean 'north'?)"),
     ],
 )
 def test_mistake_in_a_line_is_named_with_its_line(line: str, problem: str) -> None:
@@ -145,7 +145,7 @@ def test_mistake_in_a_line_is_named_with_its_line(line: str, problem: str) -> No
 
 def test_line_with_one_cell_lacks_everything_else_and_each_lack_is_named() -> None:
     assert said("name,zone,roles\nBar A\n") == (
-        "line 2: 1 cells where line 1 has 3; line 2: no role: a device without one is let in and may do nothing" + AGAIN
+        "line 2: expected 3 cells as in line 1, found 1; line 2: no role: a device needs at least one" + AGAIN
     )
 
 
@@ -163,33 +163,35 @@ def test_two_lines_without_a_name_are_not_confused_with_each_other() -> None:
 
 def test_line_is_counted_as_a_spreadsheet_counts_even_behind_a_cell_of_two_lines() -> None:
     assert said('name,roles\n"Bar\nA",reader\nBar B,\n').endswith(
-        "line 4: no role: a device without one is let in and may do nothing" + AGAIN
+        "line 4: no role: a device needs at least one" + AGAIN
     )
 
 
 def test_line_break_inside_a_name_is_shown_as_it_stands_in_the_file() -> None:
-    assert said('name,roles\r\n"Bar\r\nA",reader\r\n').startswith("line 3: 'Bar\\r\\nA': a device's name is printable")
+    assert said('name,roles\r\n"Bar\r\nA",reader\r\n').startswith(
+        "line 3: 'Bar\\r\\nA': a device's name must be printable"
+    )
 
 
 def test_all_mistakes_of_a_line_are_named_at_once() -> None:
     assert said("name,roles,zone\n,raeder xyzzy,nroth\n") == (
-        "line 2: '': a device's name has 1 to 64 characters; "
-        f"line 2: 'raeder' is not a role (did you mean 'reader'?); there are {ROLES}; "
-        f"line 2: 'xyzzy' is not a role; there are {ROLES}; "
-        "line 2: zone 'nroth' is not in the venue document (did you mean 'north'?)" + AGAIN
+        "line 2: '': a device's name must have 1 to 64 characters; "
+        f"line 2: 'raeder' is not a role (did you mean 'reader'?); choose from {ROLES}; "
+        f"line 2: 'xyzzy' is not a role; choose from {ROLES}; "
+        "line 2: zone 'nroth' is not in the venue configuration (did you mean 'north'?)" + AGAIN
     )
 
 
 def test_list_without_a_device_is_refused() -> None:
     for text in ("name,roles\n", "name,roles\n\n , \n"):
-        assert said(text) == "there is no device in it" + AGAIN
+        assert said(text) == "the list has no devices" + AGAIN
 
 
 def test_twenty_mistakes_are_shown_and_the_others_are_counted() -> None:
     def shown(count: int) -> str:
         return said("name,roles\n" + "".join(f"Bar {number},\n" for number in range(count)))
 
-    no_role = "no role: a device without one is let in and may do nothing"
+    no_role = "no role: a device needs at least one"
     twenty = "; ".join(f"line {line}: {no_role}" for line in range(2, 22))
     assert shown(20) == twenty + AGAIN
     assert shown(21) == twenty + "; and 1 more" + AGAIN
@@ -204,7 +206,7 @@ def test_list_holds_the_maximum_of_devices_and_not_one_more() -> None:
     assert nameless(JOIN_DEVICES_MAX).startswith("line 2: '': a device's name")
     beyond = nameless(JOIN_DEVICES_MAX + 1)
     assert beyond.startswith(
-        f"it has {JOIN_DEVICES_MAX + 1} devices; at most {JOIN_DEVICES_MAX} fit one list; line 2: ''"
+        f"the list has {JOIN_DEVICES_MAX + 1} devices; the limit is {JOIN_DEVICES_MAX}; line 2: ''"
     )
     assert beyond.endswith(f"; and {JOIN_DEVICES_MAX + 2 - 20} more{AGAIN}")
 
@@ -214,7 +216,7 @@ def test_list_holds_the_maximum_of_devices_and_not_one_more() -> None:
     [
         (b"name,roles\nCaf\xe9,reader\n", "not UTF-8 text: save it as 'CSV UTF-8'"),
         (b"PK\x03\x04\x14\x00\x06\x00\xb5", "not UTF-8 text"),
-        (b'name,roles\n"Bar A,reader\n', "a quotation mark is open somewhere"),
+        (b'name,roles\n"Bar A,reader\n', "check the quotation marks"),
         (b'name,roles\n"Bar A"x,reader\n', "cannot be read as CSV"),
     ],
 )

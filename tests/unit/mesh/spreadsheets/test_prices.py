@@ -62,13 +62,13 @@ def test_list_is_read_as_spreadsheets_save_it(text: str, encoding: str) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("product,prise\nBeer,1", "line 1: column 'prise' is not known (did you mean 'price'?)"),
+        ("product,prise\nBeer,1", "line 1: unknown column 'prise' (did you mean 'price'?)"),
         ("product,price\nBeer,cheap\nBeer,1\n", "line 2: 'cheap' is not an amount of EUR"),
-        ("product,price\nBeer,1\nBEER,1\n", "line 3: 'BEER' is in line 2 already"),
-        ("product,price\nBeer,6,50\n", "semicolons separate"),
-        ("product,price,vat\nBeer,1,0.2\n", "VAT is a percentage like 20 or 5.5, not '0.2'"),
-        ("product,price\n", "there is no product in it"),
-        ("product,price\n" + "".join(f"{n},1\n" for n in range(PRODUCTS_MAX + 1)), f"at most {PRODUCTS_MAX} fit"),
+        ("product,price\nBeer,1\nBEER,1\n", "line 3: 'BEER' duplicates line 2"),
+        ("product,price\nBeer,6,50\n", "or use semicolons"),
+        ("product,price,vat\nBeer,1,0.2\n", "VAT must be a percentage like 20 or 5.5, not '0.2'"),
+        ("product,price\n", "the list has no products"),
+        ("product,price\n" + "".join(f"{n},1\n" for n in range(PRODUCTS_MAX + 1)), f"limit is {PRODUCTS_MAX}"),
     ],
 )
 def test_mistakes_are_named_with_their_lines_and_nothing_is_published(text: str, said: str) -> None:
@@ -131,9 +131,9 @@ def test_a_bars_whole_sheet_is_understood() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("product,price,deposit\nBeer,1,Glass\n", "line 2: the deposit 'Glass' is neither an amount nor a line"),
-        ("product,price,25:00-26:00\nBeer,1,1\n", "is no time of day: write it like 17:00-18:30"),
-        ("product,price,staff\nBeer,1,2\n", "line 2: staff pays more than guests"),
+        ("product,price,deposit\nBeer,1,Glass\n", "line 2: the deposit 'Glass' is neither an amount nor a product"),
+        ("product,price,25:00-26:00\nBeer,1,1\n", "is not a time range like 17:00-18:30"),
+        ("product,price,staff\nBeer,1,2\n", "line 2: the staff price exceeds"),
         ("product,price,17-18\nBeer,1,cheap\n", "line 2: 'cheap' is not an amount"),
     ],
 )
