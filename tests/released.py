@@ -20,7 +20,20 @@ def unpack(commit, directory):
     unless_system(has=shutil.which("git") is not None, lacking="this machine has no `git`")
     directory.mkdir(exist_ok=True)
     archive = directory / "source.zip"
-    command = ("git", "-C", TREE, "archive", "--output", archive, commit, "mesh", "reader", "gateway", "pyproject.toml")
+    command = (
+        "git",
+        "-C",
+        TREE,
+        "archive",
+        "--output",
+        archive,
+        commit,
+        "mesh",
+        "reader",
+        "gateway",
+        "docs",
+        "pyproject.toml",
+    )
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
     shutil.unpack_archive(archive, directory)

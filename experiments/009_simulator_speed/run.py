@@ -74,4 +74,5 @@ def main() -> None:
     print(json.dumps(result, indent=1))
 
 
-main()
+if __name__ == "__main__":
+    main()

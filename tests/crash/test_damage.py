@@ -134,7 +134,9 @@ def test_damaged_replica_is_reported_with_advice_and_not_replaced(tmp_path: Path
     assert bar.start() == 16
     content = bar.damage(REPLICA)
     for _ in range(2):
-        with pytest.raises(StoreDamaged, match=r"replica\.db .*no sale is lost here.*tapmesh device set-aside --dir"):
+        with pytest.raises(
+            StoreDamaged, match=r"replica\.db .*none of this device's own sales.*tapmesh device set-aside --dir"
+        ):
             bar.start()
     assert (bar.directory / REPLICA).read_bytes() == content
 
@@ -248,7 +250,7 @@ def test_missing_own_store_is_reported_and_not_recreated(tmp_path: Path, left: b
             path.unlink()
     if left is not None:
         (bar.directory / OWN).write_bytes(left)
-    with pytest.raises(StoreMissing, match=r"own\.db is gone or empty.*restore it"):
+    with pytest.raises(StoreMissing, match=r"own\.db is missing or empty.*restore it"):
         bar.start()
     assert not (bar.directory / OWN).exists() or (bar.directory / OWN).stat().st_size == 0
     (bar.directory / "own.db.made").unlink()

@@ -77,6 +77,6 @@ def test_reader_warns_at_startup_if_limits_forbid_offline_payment(vfs: DiskVfs, 
         venue = VenueViews(life.device.views, lambda log_id: log_id.hex())
         warmth = await warm(life.device, venue, identity_of(life.device), None)
         assert warmth.obstacle is not None and "without the settlement service" in warmth.obstacle
-        assert warmth.steps[-1].found == "the first did not go green"
+        assert warmth.steps[-1].found == "the first was not approved"
 
     assert bar.live(opens)

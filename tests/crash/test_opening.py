@@ -47,7 +47,7 @@ def test_store_of_a_newer_version_that_was_killed_keeps_every_byte_of_both_files
         shutil.copy(original, copy)
     before = {copy: copy.read_bytes() for copy in files}
     store.close()
-    with pytest.raises(StoreDamaged, match="has version 2, this program reads 1; left as it is"):
+    with pytest.raises(StoreDamaged, match="version 2, but this program requires 1; the file was not modified"):
         BatchStore(found, Durability.POWER_CUT)
     assert {copy: copy.read_bytes() for copy in files} == before
     assert all(before.values())

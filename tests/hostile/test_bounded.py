@@ -91,7 +91,7 @@ async def test_hello_recorded_on_another_link_opens_nothing_without_its_certific
         await stream.do_handshake()
         with suppress(trio.BrokenResourceError):
             await stream.send_all(recorded)
-        await at.wait_for_log("no link: TLS was refused")
+        await at.wait_for_log("no link: TLS negotiation failed")
         assert {peer.name for peer in at.victim.node.links.values()} == {"neighbour"}
         await at.expect_unharmed()
 
@@ -112,7 +112,7 @@ async def test_handshakes_that_never_end_hold_a_few_places_and_keep_nobody_out(t
             stream = await at.tcp()
             await stream.send_all(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a TLS ClientHello
             assert at.network.handshakes <= HANDSHAKES_MAX
-        await at.wait_for_log("too many handshakes at once")
+        await at.wait_for_log("too many concurrent handshakes")
         await at.expect_unharmed()
 
 

@@ -47,7 +47,7 @@ async def test_who_pretends_to_be_the_office_is_told_nothing(tmp_path: Path) -> 
     async with open_for_joining(venue) as office:
         (code,) = office.invite("Bar A")
         async with impostor(tmp_path / "forged.pem", tmp_path / "key") as (at, told):
-            with pytest.raises(WrongOffice, match="was told nothing"):
+            with pytest.raises(WrongOffice, match="nothing was sent to it"):
                 await office.join(code, tmp_path / "bar-a", at=at)
         assert told == []
         assert not (tmp_path / "bar-a").exists()
@@ -64,7 +64,7 @@ async def test_office_of_another_venue_is_told_nothing(tmp_path: Path) -> None:
             await office.join(code, tmp_path / "bar-a")
         assert not [said for said in office.said.events if said["event"] == "wrong_code"]
         joined = await other.join(code, tmp_path / "bar-a")
-        with pytest.raises(Exception, match="belongs to another venue"):
+        with pytest.raises(Exception, match="belong to different venues"):
             await office.join(office.invite("Bar A")[0], tmp_path / "bar-a")
     assert joined.certificate.name == "Bar A"
 

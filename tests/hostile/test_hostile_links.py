@@ -32,7 +32,7 @@ async def test_garbage_instead_of_tls_is_refused(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         stream = await at.tcp()
         await stream.send_all(b"GET / HTTP/1.1\r\nHost: bar\r\n\r\n" + bytes(1000))
-        await at.wait_for_log("TLS was refused")
+        await at.wait_for_log("TLS negotiation failed")
         await at.expect_unharmed()
 
 
@@ -41,7 +41,7 @@ async def test_look_whether_the_port_answers_is_no_news(tmp_path: Path) -> None:
         await (await at.tcp()).aclose()
         stranger = await at.tcp()
         await stranger.send_all(b"GET / HTTP/1.1\r\n\r\n")
-        await at.wait_for_log("TLS was refused")
+        await at.wait_for_log("TLS negotiation failed")
         assert not [remark for remark in at.remarks if "without sending data" in remark]
 
 
@@ -53,7 +53,7 @@ async def test_handshakes_that_stop_half_way_hold_nobody_up(tmp_path: Path) -> N
         gone = await at.tcp()
         await gone.send_all(b"\x16\x03\x01\x02\x00\x01")
         await gone.aclose()
-        await at.wait_for_log("the connection broke during the handshake")
+        await at.wait_for_log("the connection was lost during the handshake")
         await at.expect_unharmed()
 
 
@@ -64,7 +64,7 @@ async def test_client_without_a_certificate_is_not_let_in(tmp_path: Path) -> Non
         stream = await at.tls(context)
         await stream.do_handshake()
         await at.wait_for_log("refused")
-        assert "no link: TLS was refused (PEER_DID_NOT_RETURN_A_CERTIFICATE)" in at.remarks[-1]
+        assert "no link: TLS negotiation failed (PEER_DID_NOT_RETURN_A_CERTIFICATE)" in at.remarks[-1]
         await at.expect_unharmed()
 
 
@@ -75,7 +75,7 @@ async def test_device_of_another_venue_is_not_let_in(tmp_path: Path) -> None:
         context.verify_mode = ssl.CERT_NONE  # The attacker accepts any server.
         raw = RawLink(await at.tls(context), stranger)
         await raw.send(hello(at.venue))
-        await at.wait_for_log("certificate is not of this venue")
+        await at.wait_for_log("certificate was not issued by this venue")
         await at.expect_unharmed()
 
 
@@ -113,7 +113,7 @@ _AFTER_HELLO = {
     "message that is a map": (_frame(b"\xa1\x61a\x02"), "a dict is not allowed here"),
     "message nested too deep": (_frame(b"\x81" * 9 + b"\x00"), "nested deeper than 8"),
     "message of an unknown type": (_frame(encode([99])), "a message of type 99 does not have this shape"),
-    "digest that is too short": (_frame(encode([_TYPE_OF_DIGEST, bytes(31), bytes(16)])), "32 bytes are required here"),
+    "digest that is too short": (_frame(encode([_TYPE_OF_DIGEST, bytes(31), bytes(16)])), "byte string of length 32"),
     "second hello": (hello(Venue()), "Hello is not allowed while the link is LIVE"),
 }
 

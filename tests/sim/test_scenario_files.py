@@ -69,7 +69,7 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("name = ", "this is not TOML"),
+        ("name = ", "invalid TOML"),
         (SMALL.replace("name", "nam", 1), "nam is not known; did you mean 'name'?"),
         ("[[zones]]\nname = 'north'", "name is missing"),
         ("name = 'none'\nzones = []", "at least one zone"),
@@ -118,7 +118,7 @@ def test_invalid_scenario_is_explained(text: str, message: str) -> None:
 
 @pytest.mark.parametrize(
     ("content", "message"),
-    [(None, "cannot be read: No such file"), (b"\xff", "is not text"), (b"#" * 70_000, "longer than a scenario")],
+    [(None, "cannot be read: No such file"), (b"\xff", "is not text"), (b"#" * 70_000, "exceeds the size limit")],
 )
 def test_unreadable_file_is_named(tmp_path: Path, content: bytes | None, message: str) -> None:
     path = tmp_path / "mine.toml"

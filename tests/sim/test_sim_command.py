@@ -157,12 +157,12 @@ def test_list_names_every_packaged_scenario_with_what_it_is() -> None:
         ((), "missing SCENARIO"),
         (("ful-chaos",), "did you mean 'full-chaos'?"),
         (("elsewhere/mine.toml",), "elsewhere/mine.toml cannot be read: No such file"),
-        (("two-zones", "--seed", "1", "--seeds", "1-2"), "--seed is for one seed and --seeds for many"),
+        (("two-zones", "--seed", "1", "--seeds", "1-2"), "--seed and --seeds cannot be combined"),
         (("two-zones", "--seeds", "1-2", "--trace", "t"), "--trace records a single run"),
         (("two-zones", "--seeds", "7"), "'7' is not a range of seeds: write --seeds 1-200"),
         (("two-zones", "--seeds", "9-7"), "must be ascending"),
         (("two-zones", "--seeds", "0-4000000000"), "too many for one command"),
-        (("two-zones", "--trace", "nowhere/trace"), "the trace cannot be written to nowhere/trace"),
+        (("two-zones", "--trace", "nowhere/trace"), "cannot write the trace to nowhere/trace"),
     ],
 )
 def test_invalid_options_are_explained(arguments: tuple[str, ...], message: str) -> None:
