@@ -45,7 +45,8 @@ PURE: Final = tuple(
     reader.card reader.display.lines reader.display.panels reader.orders.operations reader.register.escpos
     reader.register.receipt reader.register.unsent_age reader.screen.page_protocol reader.tap.checkout
     reader.tap.machine reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.offline_limits
-    reader.wristbands.online_checks
+    reader.wristbands.online_checks mesh.messages reader.payments reader.tap.payment_flow reader.tap.phases
+    reader.tap.staff_actions reader.tap.state reader.wristbands.decline_text reader.wristbands.torn_tap
     """.split()
 )
 

@@ -19,7 +19,7 @@ from mesh.limits import ACK_DELAY_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETR
 from tests.factory import LogWriter, Venue
 from tests.unit.mesh.core.test_acknowledgement import receipt_about
 
-RUN_ENTRIES = 10
+BATCH_ENTRIES = 10
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Chain:
         return LocalHead(self.log_id, self.branch, Position(len(self.ids) - 1, self.ids[-1]))
 
     def send(self, missing: MissingRange) -> SentBatch:
-        count = min(RUN_ENTRIES, missing.entries)
+        count = min(BATCH_ENTRIES, missing.entries)
         return SentBatch(missing.target, missing.first_seq, OfferedBatch(self.log_id, count, bytes(100)))
 
 
@@ -53,7 +53,7 @@ class Service:
     epoch: bytes = b"first life------"
     stored: dict[bytes, dict[bytes, tuple[int, bytes | None]]] = field(default_factory=dict)
     refuses: set[bytes] = field(default_factory=set)
-    taken: int = 0
+    received: int = 0
 
     def heads(self) -> HeadsResponse:
         logs = []
@@ -63,8 +63,8 @@ class Service:
             logs.append(LogHeads(log_id, heads))
         return HeadsResponse(self.epoch, tuple(logs))
 
-    def take(self, chain: Chain, sent: SentBatch) -> BatchResult:
-        self.taken += sent.run.count
+    def receive(self, chain: Chain, sent: SentBatch) -> BatchResult:
+        self.received += sent.run.count
         if chain.log_id in self.refuses:
             return BatchResult(BatchStatus.REFUSED, sentence="its last signature does not verify")
         entries = self.stored.setdefault(chain.log_id, {})
@@ -93,7 +93,7 @@ def forward_all(forwarder: Forwarder, service: Service, chains: list[Chain], now
         batch = Upload()
         for one in missing[:4]:
             batch.add(by_branch[one.target.log_id, one.target.branch].send(one))
-        outcomes = [service.take(by_branch[s.target.log_id, s.target.branch], s) for s in batch.sent]
+        outcomes = [service.receive(by_branch[s.target.log_id, s.target.branch], s) for s in batch.sent]
         stored += forwarder.answered(batch.sent, outcomes, now).stored
     raise AssertionError("forwarding does not come to an end")
 
@@ -105,82 +105,60 @@ def connected(service: Service) -> Forwarder:
 
 
 @pytest.mark.proves("M6")
-def test_all_entries_are_sent_exactly_once() -> None:
+def test_all_entries_are_sent_exactly_once():
     service = Service()
     chains = [chain("a", 35), chain("b", 1), chain("c", 20)]
     forwarder = connected(service)
-    assert forward_all(forwarder, service, chains) == service.taken == 56
+    assert forward_all(forwarder, service, chains) == service.received == 56
     chains[1].ids.append(b"one more sale".ljust(32, b"-"))
     assert forward_all(forwarder, service, chains) == 1
-    assert service.taken == 57
+    assert service.received == 57
 
 
-def test_a_new_gateway_sends_only_what_the_service_lacks() -> None:
+@pytest.mark.parametrize(("remote", "local", "new", "sent"), [(20, 35, 15, 15), (100, 40, 0, 1)])
+def test_new_gateway_sends_the_missing_entries_or_one_if_it_is_behind(remote, local, new, sent):
     service = Service()
-    chains = [chain("a", 35), chain("b", 12)]
-    forward_all(connected(service), service, [chain("a", 20), chains[1]])
-    service.taken = 0
-    assert forward_all(connected(service), service, chains) == service.taken == 15
-
-
-def test_a_gateway_behind_the_service_finds_out_with_one_entry() -> None:
-    service = Service()
-    forward_all(connected(service), service, [chain("a", 100)])
-    service.taken = 0
-    assert forward_all(connected(service), service, [chain("a", 40)]) == 0
-    assert service.taken == 1
+    forward_all(connected(service), service, [chain("a", remote), chain("b", 12)])
+    service.received = 0
+    assert forward_all(connected(service), service, [chain("a", local), chain("b", 12)]) == new
+    assert service.received == sent
 
 
 @pytest.mark.proves("S1.15")
-def test_resend_sends_every_entry_again_and_changes_none() -> None:
+def test_resend_sends_every_entry_again_and_changes_none():
     service = Service()
     chains = [chain("a", 35), chain("b", 12)]
     forwarder = connected(service)
     forward_all(forwarder, service, chains)
-    service.taken = 0
+    service.received = 0
     forwarder.forget()
     forwarder.compared(service.heads())  # A reconnection in between does not shorten it.
     assert forward_all(forwarder, service, chains) == 0
-    assert service.taken == 47
+    assert service.received == 47
 
 
-def test_a_service_restored_from_a_backup_gets_again_what_it_lost() -> None:
-    service = Service()
+@pytest.mark.parametrize(
+    ("epoch", "surviving", "lost"),
+    [
+        pytest.param(b"second life-----", [chain("a", 15)], 20 + 12, id="restored"),
+        pytest.param(Service.epoch, [chain("a", 15), chain("b", 12)], 20, id="restored with the same epoch"),
+        pytest.param(Service.epoch, [chain("a", 35), chain("b", 12)], 0, id="restarted"),
+    ],
+)
+def test_service_is_resent_exactly_the_entries_that_it_lost(epoch, surviving, lost):
+    service, restored = Service(), Service(epoch)
     chains = [chain("a", 35), chain("b", 12)]
     forwarder = connected(service)
     forward_all(forwarder, service, chains)
-    backup = Service(epoch=b"second life-----")
-    forward_all(connected(backup), backup, [chain("a", 15)])
-    assert forwarder.compared(backup.heads())
-    assert forward_all(forwarder, backup, chains) == 20 + 12
-    assert backup.stored == service.stored
-
-
-def test_a_backup_that_was_restored_without_a_new_epoch_is_noticed_by_its_heads() -> None:
-    service = Service()
-    chains = [chain("a", 35), chain("b", 12)]
-    forwarder = connected(service)
-    forward_all(forwarder, service, chains)
-    backup = Service()
-    forward_all(connected(backup), backup, [chain("a", 15), chains[1]])
-    assert forwarder.compared(backup.heads())
-    assert forward_all(forwarder, backup, chains) == 20
-
-
-def test_a_service_that_was_only_restarted_is_sent_nothing_again() -> None:
-    service = Service()
-    chains = [chain("a", 35)]
-    forwarder = connected(service)
-    forward_all(forwarder, service, chains)
-    service.taken = 0
-    assert not forwarder.compared(service.heads())
-    assert forward_all(forwarder, service, chains) == service.taken == 0
+    forward_all(connected(restored), restored, surviving)
+    restored.received = 0
+    assert forwarder.compared(restored.heads()) == bool(lost)
+    assert forward_all(forwarder, restored, chains) == restored.received == lost
+    assert restored.stored == service.stored
 
 
 @given(st.integers(1, 60), st.integers(1, 60), st.data())
-def test_both_branches_of_a_fork_arrive_whatever_the_service_held_before(
-    length: int, other_length: int, data: st.DataObject
-) -> None:
+def test_both_branches_of_a_fork_arrive_whatever_the_service_held_before(length, other_length, data):
     one = chain("a", length)
     shared = data.draw(st.integers(1, min(length, other_length)))
     other = chain("a", other_length, branch=1, shared=one, shared_length=shared)
@@ -192,7 +170,7 @@ def test_both_branches_of_a_fork_arrive_whatever_the_service_held_before(
     assert set(service.stored[one.log_id]) == set(one.ids) | set(other.ids)
 
 
-def test_a_refused_log_is_named_and_does_not_hold_up_the_others() -> None:
+def test_a_refused_log_is_named_and_does_not_hold_up_the_others():
     service = Service()
     chains = [chain("bad", 5), chain("good", 25)]
     service.refuses.add(chains[0].log_id)
@@ -204,7 +182,7 @@ def test_a_refused_log_is_named_and_does_not_hold_up_the_others() -> None:
     assert forwarder.refused() == {}
 
 
-def test_a_service_that_asks_for_more_than_there_is_does_not_trap_the_gateway() -> None:
+def test_a_service_that_asks_for_more_than_there_is_does_not_trap_the_gateway():
     forwarder = Forwarder(Random(1))
     one = chain("a", 5)
     (missing,) = forwarder.missing([one.head], 0.0)
@@ -213,18 +191,18 @@ def test_a_service_that_asks_for_more_than_there_is_does_not_trap_the_gateway() 
     assert forwarder.missing([one.head], 0.0) == []
 
 
-def test_logs_take_turns() -> None:
+def test_logs_take_turns():
     service = Service()
     long, *short = chains = [chain("a", 10_000), *(chain(f"log {n}", 1) for n in range(12))]
     forwarder = connected(service)
     by_id = {one.log_id: one for one in chains}
     for _ in range(4):
         batch = [by_id[m.target.log_id].send(m) for m in forwarder.missing([c.head for c in chains], 0.0)[:4]]
-        forwarder.answered(batch, [service.take(by_id[s.target.log_id], s) for s in batch], 0.0)
+        forwarder.answered(batch, [service.receive(by_id[s.target.log_id], s) for s in batch], 0.0)
     assert set(service.stored) == {long.log_id, *(one.log_id for one in short)}
 
 
-def test_pauses_grow_have_jitter_and_start_over_after_a_success() -> None:
+def test_pauses_grow_have_jitter_and_start_over_after_a_success():
     forwarder = Forwarder(Random(7))
     pauses = [forwarder.failed() for _ in range(12)]
     assert pauses[0] < 1 < pauses[4] < pauses[9] <= UPSTREAM_RETRY_S_MAX
@@ -233,7 +211,7 @@ def test_pauses_grow_have_jitter_and_start_over_after_a_success() -> None:
     assert forwarder.failed() < 1
 
 
-def test_upload_never_exceeds_the_size_limit() -> None:
+def test_upload_never_exceeds_the_size_limit():
     batch = Upload()
     one = chain("a", 1)
     while batch.room_bytes >= 250_000:
@@ -242,17 +220,15 @@ def test_upload_never_exceeds_the_size_limit() -> None:
     assert UPSTREAM_BATCH_BYTES_MAX - 300_000 < size <= UPSTREAM_BATCH_BYTES_MAX
 
 
-@pytest.mark.parametrize(
-    ("bytes_a_second", "in_the_end"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)]
-)
-def test_upload_size_adapts_to_the_link(bytes_a_second: int, in_the_end: int) -> None:
+@pytest.mark.parametrize(("bytes_per_s", "final_kib"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)])
+def test_upload_size_adapts_to_the_link(bytes_per_s, final_kib):
     pace = UploadPacer()
     for _ in range(10):
-        pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_a_second)
-    assert pace.bytes_wanted == in_the_end * 1024
+        pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_per_s)
+    assert pace.bytes_wanted == final_kib * 1024
 
 
-def test_lost_upload_halves_the_size_and_a_partial_one_does_not_grow_it() -> None:
+def test_lost_upload_halves_the_size_and_a_partial_one_does_not_grow_it():
     forwarder = Forwarder(Random(1))
     for _ in range(10):
         forwarder.pace.took(forwarder.pace.bytes_wanted, 0.1)
@@ -262,29 +238,29 @@ def test_lost_upload_halves_the_size_and_a_partial_one_does_not_grow_it() -> Non
     assert forwarder.pace.bytes_wanted == largest // 2
 
 
-def test_acknowledgements_are_published_on_change_and_never_for_control_logs() -> None:
+def test_acknowledgements_are_published_on_change_and_never_for_control_logs():
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))
     data = sign_acknowledgement(settlement.sign, receipt_about(log, settlement))
     verified = verify_acknowledgement(data, venue.root)
-    receipts = AcknowledgementQueue()
-    receipts.offer(verified, Lane.CONTROL, 0.0)
-    receipts.offer(verified, None, 0.0)
-    assert receipts.pop_due(0.0) == []
-    receipts.offer(verified, Lane.MONEY, 0.0)
-    assert receipts.pop_due(0.0) == [data]
-    receipts.offer(verified, Lane.MONEY, 1.0)
-    assert receipts.pop_due(100.0) == []
+    queue = AcknowledgementQueue()
+    queue.offer(verified, Lane.CONTROL, 0.0)
+    queue.offer(verified, None, 0.0)
+    assert queue.pop_due(0.0) == []
+    queue.offer(verified, Lane.MONEY, 0.0)
+    assert queue.pop_due(0.0) == [data]
+    queue.offer(verified, Lane.MONEY, 1.0)
+    assert queue.pop_due(100.0) == []
 
 
-def test_acknowledgement_waits_a_bounded_time_for_verification() -> None:
+def test_acknowledgement_waits_a_bounded_time_for_verification():
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))
     early = replace(receipt_about(log, settlement), verified_up_to=0)
     verified = verify_acknowledgement(sign_acknowledgement(settlement.sign, early), venue.root)
-    receipts = AcknowledgementQueue()
-    receipts.offer(verified, Lane.MONEY, 10.0)
-    assert receipts.pop_due(10.0) == []
-    assert receipts.pop_due(10.0 + ACK_DELAY_S_MAX) == [verified.data]
+    queue = AcknowledgementQueue()
+    queue.offer(verified, Lane.MONEY, 10.0)
+    assert queue.pop_due(10.0) == []
+    assert queue.pop_due(10.0 + ACK_DELAY_S_MAX) == [verified.data]

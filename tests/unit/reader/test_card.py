@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -27,6 +25,10 @@ def keys_by_id(key: bytes) -> list[bytes]:
     return KEYS.get(key, [])
 
 
+def read(*slots: bytes) -> card.CardView:
+    return card.read_card(slots, keys_by_id)
+
+
 def after(current: WristbandRecord | None, amount: int, device: EnrolledDevice = BAR) -> WristbandRecord:
     operation = Operation.TOP_UP if amount > 0 else Operation.SALE
     return card.next_record(
@@ -36,11 +38,11 @@ def after(current: WristbandRecord | None, amount: int, device: EnrolledDevice =
 
 def chain(*steps: tuple[int, EnrolledDevice]) -> list[tuple[WristbandRecord, bytes]]:
     """Records and their sealed bytes, one for each (amount, writer)."""
-    made: list[tuple[WristbandRecord, bytes]] = []
+    history: list[tuple[WristbandRecord, bytes]] = []
     for amount, device in steps:
-        record = after(made[-1][0] if made else None, amount, device)
-        made.append((record, card.seal(record, device)))
-    return made
+        record = after(history[-1][0] if history else None, amount, device)
+        history.append((record, card.seal(record, device)))
+    return history
 
 
 def torn(old: bytes, new: bytes, count: int) -> bytes:
@@ -48,21 +50,19 @@ def torn(old: bytes, new: bytes, count: int) -> bytes:
 
 
 @pytest.mark.proves("S1.3", "S1.21")
-def test_the_newer_of_parent_and_child_is_the_card_whichever_slot_holds_it() -> None:
+def test_child_record_is_current_in_either_slot():
     (first, sealed_first), (second, sealed_second) = chain((2000, BAR), (-650, OTHER))
     for slots, idle in (((sealed_first, sealed_second), 0), ((sealed_second, sealed_first), 1)):
-        assert card.read_card(slots, keys_by_id) == card.ValidWristband(
-            second, sealed_second, idle=idle, previous=first
-        )
+        assert read(*slots) == card.ValidWristband(second, sealed_second, idle=idle, previous=first)
 
 
 @pytest.mark.parametrize("count", range(SIGNED_RECORD_BYTES))
 @pytest.mark.parametrize("writer", [BAR, OTHER, STRANGER], ids=["same bar", "other bar", "unknown writer"])
 @pytest.mark.proves("S1.17", "B5")
-def test_a_write_torn_at_any_byte_never_shows_a_record_that_was_not_sealed(writer: EnrolledDevice, count: int) -> None:
+def test_a_write_torn_at_any_byte_never_shows_a_record_that_was_not_sealed(writer, count):
     (_, oldest), (second, sealed_second) = chain((2000, BAR), (-650, OTHER))
     new = card.seal(after(second, -200, writer), writer)
-    view = card.read_card((torn(oldest, new, count), sealed_second), keys_by_id)
+    view = read(torn(oldest, new, count), sealed_second)
     match view:
         case card.ValidWristband(record=record, sealed=sealed, idle=idle):
             assert (record, sealed, idle) == (second, sealed_second, 0)
@@ -74,17 +74,15 @@ def test_a_write_torn_at_any_byte_never_shows_a_record_that_was_not_sealed(write
 
 
 @pytest.mark.parametrize("count", range(SIGNED_RECORD_BYTES))
-def test_the_first_write_torn_at_any_byte_leaves_a_blank_card(count: int) -> None:
+def test_the_first_write_torn_at_any_byte_leaves_a_blank_card(count):
     [(_, new)] = chain((2000, BAR))
-    assert card.read_card((torn(card.BLANK_SLOT, new, count), card.BLANK_SLOT), keys_by_id) == card.BlankWristband(
-        idle=0, is_torn=count > 0
-    )
+    assert read(torn(card.BLANK_SLOT, new, count), card.BLANK_SLOT) == card.BlankWristband(idle=0, is_torn=count > 0)
 
 
 @pytest.mark.parametrize("count", range(SIGNED_RECORD_BYTES))
-def test_the_second_write_torn_at_any_byte_leaves_the_first_record(count: int) -> None:
+def test_the_second_write_torn_at_any_byte_leaves_the_first_record(count):
     (first, sealed_first), (_, new) = chain((2000, BAR), (-650, OTHER))
-    assert card.read_card((sealed_first, torn(card.BLANK_SLOT, new, count)), keys_by_id) == card.ValidWristband(
+    assert read(sealed_first, torn(card.BLANK_SLOT, new, count)) == card.ValidWristband(
         first, sealed_first, idle=1, previous=None, is_torn=count > 0
     )
 
@@ -93,83 +91,74 @@ def test_the_second_write_torn_at_any_byte_leaves_the_first_record(count: int) -
     steps=st.lists(st.tuples(st.integers(1, 500), st.sampled_from([BAR, OTHER])), min_size=1, max_size=6),
     data=st.data(),
 )
-def test_any_history_with_a_torn_end_shows_its_last_whole_record(
-    steps: list[tuple[int, EnrolledDevice]], data: st.DataObject
-) -> None:
-    made = chain((100_000, BAR), *((-amount, device) for amount, device in steps))
+def test_any_history_with_a_torn_end_shows_its_last_whole_record(steps, data):
+    history = chain((100_000, BAR), *((-amount, device) for amount, device in steps))
     slots = [card.BLANK_SLOT, card.BLANK_SLOT]
-    for number, (_, sealed) in enumerate(made[:-1]):
+    for number, (_, sealed) in enumerate(history[:-1]):
         slots[number % 2] = sealed
     count = data.draw(st.integers(0, SIGNED_RECORD_BYTES - 1))
-    idle = (len(made) - 1) % 2
-    slots[idle] = torn(slots[idle], made[-1][1], count)
-    view = card.read_card((slots[0], slots[1]), keys_by_id)
-    if slots[idle] == made[-1][1]:
-        # What the tear left out was there already: the write is whole.
-        assert isinstance(view, card.ValidWristband) and (view.record, view.idle) == (made[-1][0], 1 - idle)
+    idle = (len(history) - 1) % 2
+    slots[idle] = torn(slots[idle], history[-1][1], count)
+    view = read(slots[0], slots[1])
+    if slots[idle] == history[-1][1]:
+        # The unwritten bytes already had the right values, so the write is complete.
+        assert isinstance(view, card.ValidWristband) and (view.record, view.idle) == (history[-1][0], 1 - idle)
     else:
-        assert isinstance(view, card.ValidWristband) and (view.record, view.idle) == (made[-2][0], idle)
+        assert isinstance(view, card.ValidWristband) and (view.record, view.idle) == (history[-2][0], idle)
 
 
-def test_child_from_unknown_writer_does_not_fall_back_to_its_parent() -> None:
+def test_child_from_unknown_writer_does_not_fall_back_to_its_parent():
     (_, sealed_first), (second, sealed_second) = chain((2000, BAR), (-650, STRANGER))
-    assert card.read_card((sealed_first, sealed_second), keys_by_id) == card.UnreadableWristband(second)
-    assert card.read_card((sealed_second, card.BLANK_SLOT), keys_by_id) == card.UnreadableWristband(second)
+    assert read(sealed_first, sealed_second) == card.UnreadableWristband(second)
+    assert read(sealed_second, card.BLANK_SLOT) == card.UnreadableWristband(second)
 
 
-def test_valid_child_of_unknown_writers_record_is_current() -> None:
+def test_valid_child_of_unknown_writers_record_is_current():
     _, (second, sealed_second), (third, sealed_third) = chain((2000, BAR), (-650, STRANGER), (-100, BAR))
-    assert card.read_card((sealed_third, sealed_second), keys_by_id) == card.ValidWristband(
-        third, sealed_third, idle=1, previous=second
-    )
+    assert read(sealed_third, sealed_second) == card.ValidWristband(third, sealed_third, idle=1, previous=second)
 
 
 @pytest.mark.parametrize("pair", [(0, 2), (0, 0), (1, 3)])
-def test_two_valid_records_that_are_not_parent_and_child_disagree(pair: tuple[int, int]) -> None:
-    made = chain((2000, BAR), (-650, OTHER), (-100, BAR), (-50, OTHER))
-    (first, sealed_first), (second, sealed_second) = made[pair[0]], made[pair[1]]
-    assert card.read_card((sealed_first, sealed_second), keys_by_id) == card.InconsistentWristband((first, second))
+def test_two_valid_records_that_are_not_parent_and_child_disagree(pair):
+    history = chain((2000, BAR), (-650, OTHER), (-100, BAR), (-50, OTHER))
+    (first, sealed_first), (second, sealed_second) = history[pair[0]], history[pair[1]]
+    assert read(sealed_first, sealed_second) == card.InconsistentWristband((first, second))
 
 
-def test_two_children_of_one_record_disagree() -> None:
+def test_two_children_of_one_record_disagree():
     [(first, _)] = chain((2000, BAR))
     ours, theirs = after(first, -650, BAR), after(first, -100, OTHER)
-    assert isinstance(
-        card.read_card((card.seal(ours, BAR), card.seal(theirs, OTHER)), keys_by_id), card.InconsistentWristband
-    )
+    assert isinstance(read(card.seal(ours, BAR), card.seal(theirs, OTHER)), card.InconsistentWristband)
 
 
-def test_two_broken_slots_are_unreadable() -> None:
+def test_two_broken_slots_are_unreadable():
     [(_, sealed)] = chain((2000, BAR))
     broken = sealed[:-1] + bytes([sealed[-1] ^ 1])
-    assert card.read_card((broken, broken), keys_by_id) == card.UnreadableWristband(None)
-    assert card.read_card(
-        (b"\xff" * SIGNED_RECORD_BYTES, b"\xff" * SIGNED_RECORD_BYTES), keys_by_id
-    ) == card.UnreadableWristband(None)
+    assert read(broken, broken) == card.UnreadableWristband(None)
+    assert read(b"\xff" * SIGNED_RECORD_BYTES, b"\xff" * SIGNED_RECORD_BYTES) == card.UnreadableWristband(None)
 
 
 @given(st.binary(min_size=SIGNED_RECORD_BYTES, max_size=SIGNED_RECORD_BYTES))
-def test_no_bytes_make_a_valid_slot_without_a_signature(data: bytes) -> None:
+def test_no_bytes_make_a_valid_slot_without_a_signature(data):
     assert card.open_slot(data, keys_by_id).state is not card.SlotState.VALID
 
 
 @given(st.integers(0, SIGNED_RECORD_BYTES * 8 - 1))
-def test_one_flipped_bit_breaks_a_seal(bit: int) -> None:
+def test_one_flipped_bit_breaks_a_seal(bit):
     [(_, sealed)] = chain((2000, BAR))
     flipped = bytearray(sealed)
     flipped[bit // 8] ^= 1 << bit % 8
     assert card.open_slot(bytes(flipped), keys_by_id).state in {card.SlotState.BROKEN, card.SlotState.UNKNOWN_WRITER}
 
 
-def test_all_keys_with_a_colliding_id_are_tried() -> None:
+def test_all_keys_with_a_colliding_id_are_tried():
     [(record, sealed)] = chain((2000, BAR))
-    both: Callable[[bytes], list[bytes]] = lambda key: [OTHER.public_key, BAR.public_key]  # noqa: E731
-    assert card.open_slot(sealed, both).state is card.SlotState.VALID
-    assert card.open_slot(sealed, both).record == record
+    slot = card.open_slot(sealed, lambda key: [OTHER.public_key, BAR.public_key])
+    assert (slot.state, slot.record) == (card.SlotState.VALID, record)
 
 
 @pytest.mark.proves("S2.3")
-def test_a_sale_lowers_the_balance_and_raises_seq_and_what_was_spent() -> None:
+def test_sale_updates_balance_seq_and_offline_spending():
     first = after(None, 2000)
     second = after(first, -650, OTHER)
     assert (first.seq, first.balance, first.offline_spent) == (1, 2000, 0)
@@ -177,14 +166,14 @@ def test_a_sale_lowers_the_balance_and_raises_seq_and_what_was_spent() -> None:
     assert second.reader == key_id(OTHER.public_key)
 
 
-def test_a_sale_above_the_balance_says_what_is_there_and_what_is_needed() -> None:
+def test_overdraft_error_states_balance_and_price():
     with pytest.raises(card.NotEnoughBalance, match=r"not enough balance: has EUR 20\.00, needs EUR 20\.01"):
         after(after(None, 2000), -2001)
     with pytest.raises(card.NotEnoughBalance, match=r"has EUR 0\.00"):
         after(None, -1)
 
 
-def test_amounts_and_seq_stop_at_what_a_record_holds() -> None:
+def test_amount_and_seq_overflow_is_rejected():
     full = after(None, AMOUNT_MINOR_MAX)
     with pytest.raises(card.BalanceTooHigh, match="Nothing was charged"):
         after(full, 1)
@@ -196,7 +185,7 @@ def test_amounts_and_seq_stop_at_what_a_record_holds() -> None:
         after(worn, -1)
 
 
-def test_a_card_id_depends_on_the_event_key_the_chip_and_the_applet() -> None:
+def test_a_card_id_depends_on_the_event_key_the_chip_and_the_applet():
     key, uid, serial = bytes(16), b"\x02" * 7, b"\x05" * 8
     ids = {
         card.card_id(key, uid, serial),

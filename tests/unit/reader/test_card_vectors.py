@@ -41,14 +41,14 @@ class SeedSigner:
         return self._key.sign(encode_statement(domain, message)).signature
 
 
-def test_a_card_id_is_the_keyed_hash_of_chip_and_applet() -> None:
+def test_a_card_id_is_the_keyed_hash_of_chip_and_applet():
     case = VECTORS["card_id"]
     made = card.card_id(*(bytes.fromhex(case[name]) for name in ("card_id_key", "uid", "serial")))
     assert made.hex() == case["card"]
 
 
 @named(VECTORS["records"])
-def test_a_record_encodes_hashes_and_seals_to_these_bytes(case: dict[str, Any]) -> None:
+def test_a_record_encodes_hashes_and_seals_to_these_bytes(case):
     fields: dict[str, Any] = {
         name: bytes.fromhex(value) if isinstance(value, str) else value for name, value in case["fields"].items()
     }
@@ -61,7 +61,7 @@ def test_a_record_encodes_hashes_and_seals_to_these_bytes(case: dict[str, Any]) 
 
 
 @named(VECTORS["two_slots"])
-def test_two_slots_show_this_card(case: dict[str, Any]) -> None:
+def test_slot_pair_is_read_as_specified(case):
     first, second = (bytes.fromhex(slot) for slot in case["slots"])
     match card.read_card((first, second), keys_by_id):
         case card.BlankWristband(idle=idle):
@@ -80,7 +80,7 @@ def test_two_slots_show_this_card(case: dict[str, Any]) -> None:
 
 @pytest.mark.proves("S1.21")
 @named(VECTORS["must_reject"])
-def test_a_slot_that_must_be_rejected_is(case: dict[str, Any]) -> None:
+def test_invalid_slot_is_rejected(case):
     state = card.open_slot(bytes.fromhex(case["slot"]), keys_by_id).state
     assert state is not card.SlotState.VALID and state.value == case["state"]
 
@@ -89,14 +89,14 @@ PACKED: dict[str, Any] = VECTORS["packed"]
 MAC_KEY, CARD, EVENT = (bytes.fromhex(PACKED[name]) for name in ("card_mac_key", "card", "event"))
 
 
-def test_keys_of_a_small_chip_are_these() -> None:
+def test_derived_ntag21x_keys_match():
     assert derive_wristband_key(MAC_KEY, CARD).hex() == PACKED["card_key"]
     secret, answer = derive_chip_password(MAC_KEY, CARD)
     assert (secret.hex(), answer.hex()) == (PACKED["password"], PACKED["password_answer"])
 
 
 @named(PACKED["records"])
-def test_a_packed_record_expands_to_these_bytes_and_back(case: dict[str, Any]) -> None:
+def test_a_packed_record_expands_to_these_bytes_and_back(case):
     slot = bytes.fromhex(case["slot"])
     sealed = expand(slot, CARD, EVENT)
     assert sealed.hex() == case["encoded"] + case["mac"] and pack(sealed) == slot
@@ -107,6 +107,6 @@ def test_a_packed_record_expands_to_these_bytes_and_back(case: dict[str, Any]) -
 
 @pytest.mark.proves("S1.21")
 @named(PACKED["must_reject"])
-def test_a_packed_slot_that_must_be_rejected_is(case: dict[str, Any]) -> None:
+def test_invalid_packed_slot_is_rejected(case):
     slot = expand(bytes.fromhex(case["slot"]), CARD, EVENT)
     assert card.open_slot(slot, keys_by_id, MAC_KEY).state is card.SlotState.BROKEN

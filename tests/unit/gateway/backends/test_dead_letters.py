@@ -18,7 +18,7 @@ from gateway.backends.webhook import WebhookBackend
 from gateway.backends.worker import BackendRecovered, BackendUnavailable, BackendWarning, TapRefused, TapsDelivered
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.web.http import Response
-from tests.unit.gateway.backends.test_worker import UNANSWERED, Shop, scene
+from tests.unit.gateway.backends.test_worker import UNANSWERED, Shop, open_rig
 
 
 class Receiver(Shop):
@@ -28,7 +28,7 @@ class Receiver(Shop):
         super().__init__()
         self.rule, self.stored = rule, set()
 
-    def _answer(self):
+    def _respond(self):
         status = self.rule(set(self.taps(-1)))
         if status == 204:
             self.stored.update(self.taps(-1))
@@ -42,27 +42,27 @@ class Receiver(Shop):
 )
 async def test_bad_taps_are_listed_while_the_rest_arrive_and_are_retried_after_a_restart(tmp_path, status, positions):
     receiver = Receiver(lambda taps: status if taps & bad else 204)
-    async with scene(tmp_path, receiver, sales=10) as here:
-        queue = (await here.updater.use(lambda books: books.next_page("shop", 10))).events
+    async with open_rig(tmp_path, receiver, sales=10) as rig:
+        queue = (await rig.updater.use(lambda ledger: ledger.next_page("shop", 10))).events
         bad = {queue[position].tap for position in positions}
-        await here.until_delivered()
+        await rig.until_delivered()
         assert receiver.stored == {event.tap for event in queue} - bad
-        assert min(notice.remaining for notice in here.said if isinstance(notice, TapsDelivered)) >= len(bad)
+        assert min(notice.remaining for notice in rig.notices if isinstance(notice, TapsDelivered)) >= len(bad)
     assert {letter.tap for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)} == bad
-    async with scene(tmp_path, Receiver(), sales=10) as here:
-        assert [await here.worker.run_round() for _ in bad] == [0.0] * len(bad)
-        assert (here.shop.stored, here.said[-1]) == (bad, TapsDelivered(1, remaining=0))
+    async with open_rig(tmp_path, Receiver(), sales=10) as rig:
+        assert [await rig.worker.run_round() for _ in bad] == [0.0] * len(bad)
+        assert (rig.shop.stored, rig.notices[-1]) == (bad, TapsDelivered(1, remaining=0))
     assert read_dead_letters(tmp_path / LOCAL_LEDGER_FILE) == []
 
 
 @pytest.mark.parametrize("status", [404, 500, UNANSWERED])
 async def test_outage_makes_no_dead_letter_whenever_it_ends(tmp_path, status):
-    async with scene(tmp_path, Shop(), sales=5) as here:
+    async with open_rig(tmp_path, Shop(), sales=5) as rig:
         for requests in range(10, 0, -1):
-            here.shop.answers = [status] * requests
-            await here.worker.resend()
-            await here.until_delivered()
-        assert not [notice for notice in here.said if isinstance(notice, TapRefused)]
+            rig.shop.responses = [status] * requests
+            await rig.worker.resend()
+            await rig.until_delivered()
+        assert not [notice for notice in rig.notices if isinstance(notice, TapRefused)]
 
 
 def test_batch_size_settles_on_a_slow_link():
@@ -87,20 +87,20 @@ def test_dead_letter_that_hangs_leaves_most_of_the_time_to_new_taps():
 @pytest.mark.parametrize("empty_batch", [204, 422, 500])
 async def test_idle_backend_raises_an_alarm_only_while_it_is_down(tmp_path, monkeypatch, empty_batch):
     monkeypatch.setattr(WebhookBackend, "probe_s", 0.0)
-    async with scene(tmp_path, Shop(), sales=5) as here:
-        await here.until_delivered()
-    async with scene(tmp_path, Receiver(), sales=5) as here:
+    async with open_rig(tmp_path, Shop(), sales=5) as rig:
+        await rig.until_delivered()
+    async with open_rig(tmp_path, Receiver(), sales=5) as rig:
         for is_up in (True, False, True):
-            here.shop.rule = (lambda taps: 204 if taps else empty_batch) if is_up else (lambda taps: 502)
-            await here.worker.run_round()
-            assert here.worker.reached is is_up
-        assert [type(notice) for notice in here.said] == [BackendUnavailable, BackendRecovered]
+            rig.shop.rule = (lambda taps: 204 if taps else empty_batch) if is_up else (lambda taps: 502)
+            await rig.worker.run_round()
+            assert rig.worker.reached is is_up
+        assert [type(notice) for notice in rig.notices] == [BackendUnavailable, BackendRecovered]
 
 
 async def test_web_page_with_status_200_is_reported_once(tmp_path):
-    async with scene(tmp_path, Shop([(200, {"content-type": "text/html; charset=utf-8"})] * 2)) as here:
-        await here.until_delivered()
-        (warning,) = [notice.text for notice in here.said if isinstance(notice, BackendWarning)]
+    async with open_rig(tmp_path, Shop([(200, {"content-type": "text/html; charset=utf-8"})] * 2)) as rig:
+        await rig.until_delivered()
+        (warning,) = [notice.text for notice in rig.notices if isinstance(notice, BackendWarning)]
         assert "text/html" in warning and "gateway resend" in warning
 
 

@@ -47,7 +47,7 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
     path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM) + secret)
 
 
-async def tell(certificate: Path, directory: Path) -> BackendResponse:
+async def deliver(certificate: Path, directory: Path) -> BackendResponse:
     """Deliver to a backend that presents this certificate, and return the result."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(certificate)
@@ -58,33 +58,33 @@ async def tell(certificate: Path, directory: Path) -> BackendResponse:
             await stream.receive_some()
             await stream.send_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
         except trio.BrokenResourceError:
-            pass  # as it should where the certificate is not accepted
+            pass  # Expected when the client rejects the certificate.
         await trio.aclose_forcefully(stream)
 
-    document = VenueConfig.__new__(VenueConfig)
-    object.__setattr__(document, "name", "Riverside")
-    object.__setattr__(document, "currency", currency_of("EUR"))
+    config = VenueConfig.__new__(VenueConfig)
+    object.__setattr__(config, "name", "Riverside")
+    object.__setattr__(config, "currency", currency_of("EUR"))
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, serve, listeners)
         (address,) = parse_upstreams([f"json+https://127.0.0.1:{listeners[0].socket.getsockname()[1]}"])
         assert isinstance(address, WebAddress)
         backend = WebhookBackend(address, directory)
-        answer = await backend.deliver(document, [], 0, 0.0)
+        response = await backend.deliver(config, [], 0, 0.0)
         await backend.close()
         nursery.cancel_scope.cancel()
-    return answer
+    return response
 
 
-async def test_certificate_that_the_system_trusts_is_accepted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_certificate_that_the_system_trusts_is_accepted(tmp_path, monkeypatch):
     certificate = tmp_path / "shop.pem"
     write_certificate(certificate)
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
-    assert (await tell(certificate, tmp_path)).kind is DeliveryStatus.ACCEPTED
+    assert (await deliver(certificate, tmp_path)).kind is DeliveryStatus.ACCEPTED
 
 
 @pytest.mark.parametrize(
-    ("host", "begins", "is_trusted", "said"),
+    ("host", "begins", "is_trusted", "message"),
     [
         ("127.0.0.1", -YEAR, False, "update-ca-certificates"),
         ("127.0.0.1", YEAR, True, "check this device's clock"),
@@ -92,20 +92,18 @@ async def test_certificate_that_the_system_trusts_is_accepted(tmp_path: Path, mo
         ("192.0.2.7", -YEAR, True, "127.0.0.1"),
     ],
 )
-async def test_certificate_that_is_not_accepted_is_explained(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, begins: timedelta, is_trusted: bool, said: str
-) -> None:
+async def test_certificate_that_is_not_accepted_is_explained(tmp_path, monkeypatch, host, begins, is_trusted, message):
     certificate = tmp_path / "shop.pem"
     write_certificate(certificate, host=host, begins=begins)
     if is_trusted:
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
-    answer = await tell(certificate, tmp_path)
-    assert answer.kind is DeliveryStatus.DISCONNECTED
-    assert "its certificate is not accepted here" in answer.message and said in answer.message
+    response = await deliver(certificate, tmp_path)
+    assert response.kind is DeliveryStatus.DISCONNECTED
+    assert "its certificate is not accepted here" in response.message and message in response.message
 
 
 @pytest.mark.parametrize(
-    "given",
+    "url",
     [
         "json+http://shop.example/taps",
         "json+http://192.0.2.7/taps",
@@ -121,13 +119,13 @@ async def test_certificate_that_is_not_accepted_is_explained(
         "",
     ],
 )
-def test_invalid_address_is_rejected(given: str) -> None:
+def test_invalid_address_is_rejected(url):
     with pytest.raises(BadUpstream):
-        parse_upstreams([given])
+        parse_upstreams([url])
 
 
 @pytest.mark.parametrize(
-    ("given", "shown"),
+    ("url", "shown"),
     [
         ("json+https://shop.example/taps?key=hunter2", "json+https://shop.example/taps"),
         ("json+http://[::1]:8099", "json+http://[::1]:8099/"),
@@ -139,6 +137,6 @@ def test_invalid_address_is_rejected(given: str) -> None:
         ("https://192.0.2.20:7443", "https://192.0.2.20:7443"),
     ],
 )
-def test_displayed_address_omits_secrets(given: str, shown: str) -> None:
-    (address,) = parse_upstreams([given, given])
+def test_displayed_address_omits_secrets(url, shown):
+    (address,) = parse_upstreams([url, url])
     assert str(address) == shown

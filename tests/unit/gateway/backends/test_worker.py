@@ -32,7 +32,7 @@ from tests.property.test_reckoning import document
 
 SALES = 250
 UNANSWERED = 0
-"""The backend has it, and nobody hears of that."""
+"""A pseudo-status: the backend receives the request and disconnects without responding."""
 NOW_S = 1_900_000_000.0
 ACCEPTED = (
     b'{"version":1,"venue":"Riverside","currency":"EUR","decimals":2,"events":['
@@ -54,9 +54,9 @@ ACCEPTED = (
 
 @dataclass
 class Shop:
-    """Answers with the next of `answers`, and with 204 after them."""
+    """Answers with the next of `responses`, and with 204 after them."""
 
-    answers: list[int | tuple[int, dict[str, str]]] = field(default_factory=list)
+    responses: list[int | tuple[int, dict[str, str]]] = field(default_factory=list)
     requests: list[tuple[Mapping[str, str], dict[str, Any]]] = field(default_factory=list)
     poison: str = ""
     """A batch with this tap is refused."""
@@ -69,18 +69,18 @@ class Shop:
                 headers, body = request
                 self.requests.append((headers, json.loads(body)))
                 assert is_signed(headers, body, self.secret)
-                status, more = self._answer()
+                status, more = self._respond()
                 if status == UNANSWERED:
                     return
                 head = h11.Response(status_code=status, headers=[*more.items(), ("content-length", "0")])
                 await stream.send_all((connection.send(head) or b"") + (connection.send(h11.EndOfMessage()) or b""))
                 connection.start_next_cycle()
 
-    def _answer(self) -> tuple[int, dict[str, str]]:
+    def _respond(self) -> tuple[int, dict[str, str]]:
         if self.poison in self.taps(-1):
             return 422, {}
-        answer = self.answers.pop(0) if self.answers else 204
-        return (answer, {}) if isinstance(answer, int) else answer
+        response = self.responses.pop(0) if self.responses else 204
+        return (response, {}) if isinstance(response, int) else response
 
     def taps(self, request: int) -> list[str]:
         return [event["tap"] for event in self.requests[request][1]["events"]]
@@ -119,30 +119,30 @@ def is_signed(headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
 
 
 @dataclass
-class Scene:
+class Rig:
     """A worker, its backend, and the notices emitted."""
 
     shop: Shop
     worker: DeliveryWorker
     updater: LedgerUpdater
-    said: list[BackendNotice]
+    notices: list[BackendNotice]
 
     async def until_delivered(self, rounds: int = 60) -> None:
-        """Go on without any pause until nothing is left."""
+        """Run rounds without pausing until the queue is empty."""
         for _ in range(rounds):
             await self.worker.run_round()
             if not await self.worker.remaining():
                 return
-        raise AssertionError(f"still {await self.worker.remaining()} to go: {self.said}")
+        raise AssertionError(f"still {await self.worker.remaining()} to go: {self.notices}")
 
-    def told(self) -> int:
-        return sum(notice.taps for notice in self.said if isinstance(notice, TapsDelivered))
+    def delivered(self) -> int:
+        return sum(notice.taps for notice in self.notices if isinstance(notice, TapsDelivered))
 
 
 @asynccontextmanager
-async def scene(
+async def open_rig(
     directory: Path, shop: Shop, sales: int = SALES, now_s: Callable[[], float] = lambda: NOW_S
-) -> AsyncIterator[Scene]:
+) -> AsyncIterator[Rig]:
     venue = Venue("Telling")
     bar = LogWriter(venue.device("bar", Role.READER))
     till = LogWriter(venue.device("till", Role.TILL))
@@ -153,214 +153,200 @@ async def scene(
         bands[number % 5].sell(bar, 100)
     logs = [document(venue, 2), till, bar]
     shop.secret = read_secrets(directory)[0]
-    said: list[BackendNotice] = []
+    notices: list[BackendNotice] = []
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, shop.serve, listeners)
         (address,) = parse_upstreams([f"json+http://127.0.0.1:{listeners[0].socket.getsockname()[1]}/taps"])
         assert isinstance(address, WebAddress)
         async with open_ledger_updater(directory / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as updater:
-            answer = await updater.post_runs([OfferedBatch(*run) for log in logs for run in log.runs()])
-            assert all(outcome.code is BatchStatus.ACCEPTED for outcome in answer.outcomes)
+            response = await updater.post_runs([OfferedBatch(*run) for log in logs for run in log.runs()])
+            assert all(outcome.code is BatchStatus.ACCEPTED for outcome in response.outcomes)
             backend = WebhookBackend(address, directory)
-            worker = DeliveryWorker("shop", backend, updater, DeliveryPolicy(random.Random(1), now_s), said.append)
-            yield Scene(shop, worker, updater, said)
+            worker = DeliveryWorker("shop", backend, updater, DeliveryPolicy(random.Random(1), now_s), notices.append)
+            yield Rig(shop, worker, updater, notices)
             await backend.close()
         nursery.cancel_scope.cancel()
 
 
-async def test_batches_grow_on_success_and_each_tap_is_delivered_once(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop()) as here:
-        await here.until_delivered()
-        assert here.shop.sizes == [100, 150]
-        assert len({*here.shop.taps(0), *here.shop.taps(1)}) == SALES
+async def test_batches_grow_on_success_and_each_tap_is_delivered_once(tmp_path):
+    async with open_rig(tmp_path, Shop()) as rig:
+        await rig.until_delivered()
+        assert rig.shop.sizes == [100, 150]
+        assert len({*rig.shop.taps(0), *rig.shop.taps(1)}) == SALES
 
 
 @pytest.mark.parametrize("status", [500, 503, 429])
-async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path: Path, status: int) -> None:
-    async with scene(tmp_path, Shop([status] * 1000)) as here:
-        pauses = [await here.worker.run_round() for _ in range(12)]
-        here.shop.answers.clear()
-        assert len(set(here.shop.ids[:3])) == 1
+async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path, status):
+    async with open_rig(tmp_path, Shop([status] * 1000)) as rig:
+        pauses = [await rig.worker.run_round() for _ in range(12)]
+        rig.shop.responses.clear()
+        assert len(set(rig.shop.ids[:3])) == 1
         assert all(0.5 * 2**number <= pause <= 2**number for number, pause in enumerate(pauses[:8]))
         assert RETRY_S_MAX / 2 <= pauses[-1] <= RETRY_S_MAX
-        assert [type(notice) for notice in here.said] == [BackendUnavailable]
-        await here.until_delivered()
-        assert here.told() == SALES
+        assert [type(notice) for notice in rig.notices] == [BackendUnavailable]
+        await rig.until_delivered()
+        assert rig.delivered() == SALES
 
 
-async def test_retry_after_a_lost_response_has_identical_bytes(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([UNANSWERED, 204, UNANSWERED, UNANSWERED])) as here:
-        await here.until_delivered()
-        assert here.shop.ids[0] == here.shop.ids[1] != here.shop.ids[2]
-        assert len(set(here.shop.ids[2:])) == 1
-        assert here.told() == SALES
-        # A kept connection that ends says nothing about the backend, and one that was new does.
-        assert [type(notice) for notice in here.said] == [
-            BackendUnavailable,
-            TapsDelivered,
-            BackendUnavailable,
-            TapsDelivered,
-        ]
+async def test_retry_after_a_lost_response_has_identical_bytes(tmp_path):
+    async with open_rig(tmp_path, Shop([UNANSWERED, 204, UNANSWERED, UNANSWERED])) as rig:
+        await rig.until_delivered()
+        assert rig.shop.ids[0] == rig.shop.ids[1] != rig.shop.ids[2]
+        assert len(set(rig.shop.ids[2:])) == 1
+        assert rig.delivered() == SALES
+        # Losing a new connection is reported; losing a reused one is not.
+        assert [type(notice) for notice in rig.notices] == [BackendUnavailable, TapsDelivered] * 2
 
 
-async def test_new_sales_do_not_change_an_unacknowledged_request(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([500]), sales=6) as here:
-        await here.worker.run_round()
+async def test_new_sales_do_not_change_an_unacknowledged_request(tmp_path):
+    async with open_rig(tmp_path, Shop([500]), sales=6) as rig:
+        await rig.worker.run_round()
         venue = Venue("Telling")
         band, other = Wristband(venue, 99), LogWriter(venue.device("other till", Role.TILL))
         band.issue(other, 100)
-        await here.updater.post_runs([OfferedBatch(*run) for run in other.runs()])
-        await here.until_delivered()
-        assert here.shop.ids[0] == here.shop.ids[1]
-        assert here.shop.sizes == [6, 6, 1]
+        await rig.updater.post_runs([OfferedBatch(*run) for run in other.runs()])
+        await rig.until_delivered()
+        assert rig.shop.ids[0] == rig.shop.ids[1]
+        assert rig.shop.sizes == [6, 6, 1]
 
 
-async def test_request_bytes_change_after_three_failures(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([500] * 4), sales=6) as here:
+async def test_request_bytes_change_after_three_failures(tmp_path):
+    async with open_rig(tmp_path, Shop([500] * 4), sales=6) as rig:
         for _ in range(5):
-            await here.worker.run_round()
-        assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3]
-        assert here.shop.taps(0) == here.shop.taps(3) == here.shop.taps(-1)
-        assert here.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
+            await rig.worker.run_round()
+        assert rig.shop.ids[0] == rig.shop.ids[2] != rig.shop.ids[3]
+        assert rig.shop.taps(0) == rig.shop.taps(3) == rig.shop.taps(-1)
+        assert rig.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
 
 
 @pytest.mark.parametrize(
     ("after", "pause_s"),
     [("7", 7.0), ("99999", RETRY_AFTER_S_MAX), (formatdate(NOW_S + 60, usegmt=True), 60.0), ("soon", 0.0)],
 )
-async def test_retry_after_is_honoured(tmp_path: Path, after: str, pause_s: float) -> None:
-    answer = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
-    async with scene(tmp_path, Shop([answer])) as here:
-        assert await here.worker.run_round() == pytest.approx(pause_s, abs=1.0)
+async def test_retry_after_is_honoured(tmp_path, after, pause_s):
+    response = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
+    async with open_rig(tmp_path, Shop([response])) as rig:
+        assert await rig.worker.run_round() == pytest.approx(pause_s, abs=1.0)
 
 
-async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path: Path) -> None:
+async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path):
     clocks = iter([0.0])
     refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
-    async with scene(tmp_path, Shop([refused]), now_s=lambda: next(clocks, 5.0)) as here:
-        assert await here.worker.run_round() == 0.0
-        await here.until_delivered()
-        times = [int(headers["webhook-timestamp"]) for headers, _ in here.shop.requests]
+    async with open_rig(tmp_path, Shop([refused]), now_s=lambda: next(clocks, 5.0)) as rig:
+        assert await rig.worker.run_round() == 0.0
+        await rig.until_delivered()
+        times = [int(headers["webhook-timestamp"]) for headers, _ in rig.shop.requests]
         assert times[0] == 0
         assert times[1] == pytest.approx(NOW_S, abs=5)
-        assert not [notice for notice in here.said if isinstance(notice, BackendUnavailable)]
+        assert not [notice for notice in rig.notices if isinstance(notice, BackendUnavailable)]
 
 
-async def test_rejected_signature_is_reported(tmp_path: Path) -> None:
-    refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
-    async with scene(tmp_path, Shop([refused] * 3)) as here:
-        for _ in range(3):
-            await here.worker.run_round()
-        (told,) = here.said
-        assert isinstance(told, BackendUnavailable) and "tapmesh gateway secret" in told.message
-        await here.until_delivered()
+async def test_batch_that_is_too_large_is_halved_and_stays_so(tmp_path):
+    async with open_rig(tmp_path, Shop([413, 413])) as rig:
+        await rig.until_delivered()
+        assert rig.shop.sizes == [100, 50, *[25] * 10]
+        assert rig.delivered() == SALES
 
 
-async def test_batch_that_is_too_large_is_halved_and_stays_so(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([413, 413])) as here:
-        await here.until_delivered()
-        assert here.shop.sizes == [100, 50, *[25] * 10]
-        assert here.told() == SALES
-
-
-async def test_rejected_tap_is_reported_and_retried_while_others_continue(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop()) as here:
-        page = await here.updater.use(lambda books: books.next_page("", SALES))
-        here.shop.poison = page.events[60].tap
-        await here.until_delivered()
-        assert here.told() == SALES - 1
-        assert [notice.event.tap for notice in here.said if isinstance(notice, TapRefused)] == [here.shop.poison]
-        assert await here.worker.dead_letter_ids() == [here.shop.poison]
+async def test_rejected_tap_is_reported_and_retried_while_others_continue(tmp_path):
+    async with open_rig(tmp_path, Shop()) as rig:
+        page = await rig.updater.use(lambda ledger: ledger.next_page("", SALES))
+        rig.shop.poison = page.events[60].tap
+        await rig.until_delivered()
+        assert rig.delivered() == SALES - 1
+        assert [notice.event.tap for notice in rig.notices if isinstance(notice, TapRefused)] == [rig.shop.poison]
+        assert await rig.worker.dead_letter_ids() == [rig.shop.poison]
         # The backend is fixed, and the next pass over the dead letters is due.
-        here.shop.poison = "nobody"
-        here.worker._dead_letters.due_s -= DEAD_LETTER_S_MAX
-        await here.worker.run_round()
-        assert await here.worker.dead_letter_ids() == []
-        assert here.told() == SALES
+        rig.shop.poison = "nobody"
+        rig.worker._dead_letters.due_s -= DEAD_LETTER_S_MAX
+        await rig.worker.run_round()
+        assert await rig.worker.dead_letter_ids() == []
+        assert rig.delivered() == SALES
 
 
-async def test_no_tap_is_lost_when_the_backend_rejects_everything(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([404] * 1000)) as here:
-        pauses = [await here.worker.run_round() for _ in range(40)]
-        assert await here.worker.dead_letter_ids() == []
-        here.shop.answers.clear()
+async def test_no_tap_is_lost_when_the_backend_rejects_everything(tmp_path):
+    async with open_rig(tmp_path, Shop([404] * 1000)) as rig:
+        pauses = [await rig.worker.run_round() for _ in range(40)]
+        assert await rig.worker.dead_letter_ids() == []
+        rig.shop.responses.clear()
         assert pauses[-1] > RETRY_S_MAX / 3
-        await here.until_delivered()
-        await here.worker.run_round()
-        assert await here.worker.dead_letter_ids() == []
-        assert here.told() == SALES
+        await rig.until_delivered()
+        await rig.worker.run_round()
+        assert await rig.worker.dead_letter_ids() == []
+        assert rig.delivered() == SALES
 
 
-@pytest.mark.parametrize(("status", "said"), [(302, "https://elsewhere.example"), (410, "the endpoint is gone")])
-async def test_redirect_is_retried_but_not_followed(tmp_path: Path, status: int, said: str) -> None:
-    answer = (status, {"location": "https://elsewhere.example"})
-    async with scene(tmp_path, Shop([answer] * 3)) as here:
+@pytest.mark.parametrize(
+    ("status", "message"),
+    [(302, "https://elsewhere.example"), (401, "tapmesh gateway secret"), (410, "the endpoint is gone")],
+)
+async def test_misconfiguration_is_reported_once_and_retried(tmp_path, status, message):
+    headers = {"location": "https://elsewhere.example", "date": formatdate(NOW_S, usegmt=True)}
+    async with open_rig(tmp_path, Shop([(status, headers)] * 3)) as rig:
         for _ in range(3):
-            await here.worker.run_round()
-        (told,) = here.said
-        assert isinstance(told, BackendUnavailable) and said in told.message
-        await here.until_delivered()
-        assert here.told() == SALES
+            await rig.worker.run_round()
+        (notice,) = rig.notices
+        assert isinstance(notice, BackendUnavailable) and message in notice.message
+        await rig.until_delivered()
+        assert rig.delivered() == SALES
 
 
-async def test_timeout_halves_the_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with scene(tmp_path, Shop()) as here:
+async def test_timeout_halves_the_batch(tmp_path, monkeypatch):
+    async with open_rig(tmp_path, Shop()) as rig:
         monkeypatch.setattr("gateway.upstreams.connection.exchange", too_slow)
-        await here.worker.run_round()
+        await rig.worker.run_round()
         monkeypatch.undo()
-        await here.until_delivered()
-        assert here.shop.sizes[0] == 50
+        await rig.until_delivered()
+        assert rig.shop.sizes[0] == 50
 
 
 async def too_slow(*_: object, **__: object) -> None:
     raise trio.TooSlowError
 
 
-async def test_secret_rotation_sends_two_signatures(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop()) as here:
-        old, new = here.shop.secret, bytes(range(32))
+async def test_secret_rotation_sends_two_signatures(tmp_path):
+    async with open_rig(tmp_path, Shop()) as rig:
+        old, new = rig.shop.secret, bytes(range(32))
         (tmp_path / SECRET_FILE).write_text(f"{format_secret(old)}\n{format_secret(new)}\n", encoding="utf-8")
-        await here.worker.run_round()
-        here.shop.secret = new
-        await here.worker.run_round()
-        assert [len(headers["webhook-signature"].split()) for headers, _ in here.shop.requests] == [2, 2]
+        await rig.worker.run_round()
+        rig.shop.secret = new
+        await rig.worker.run_round()
+        assert [len(headers["webhook-signature"].split()) for headers, _ in rig.shop.requests] == [2, 2]
         (tmp_path / SECRET_FILE).write_text("hunter2\n", encoding="utf-8")
-        await here.worker.resend()
-        await here.worker.run_round()
-        assert isinstance(here.said[-1], BackendUnavailable) and "has an invalid secret" in here.said[-1].message
+        await rig.worker.resend()
+        await rig.worker.run_round()
+        assert isinstance(rig.notices[-1], BackendUnavailable) and "has an invalid secret" in rig.notices[-1].message
 
 
-async def test_batch_in_flight_does_not_advance_a_rewound_cursor(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop()) as here:
-        await here.worker.run_round()
-        page = await here.updater.use(lambda books: books.next_page("shop", SALES))
-        await here.worker.resend()
-        await here.updater.use(lambda books: books.mark_delivered("shop", page))
-        assert await here.worker.remaining() == SALES
+async def test_batch_in_flight_does_not_advance_a_rewound_cursor(tmp_path):
+    async with open_rig(tmp_path, Shop()) as rig:
+        await rig.worker.run_round()
+        page = await rig.updater.use(lambda ledger: ledger.next_page("shop", SALES))
+        await rig.worker.resend()
+        await rig.updater.use(lambda ledger: ledger.mark_delivered("shop", page))
+        assert await rig.worker.remaining() == SALES
 
 
-async def test_resend_since_covers_taps_delivered_after_a_backup(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with scene(tmp_path, Shop()) as here:
+async def test_resend_since_covers_taps_delivered_after_a_backup(tmp_path, monkeypatch):
+    async with open_rig(tmp_path, Shop()) as rig:
         for now_s in (1000.0, 5000.0):
             monkeypatch.setattr("gateway.backends.outbox.time.time", lambda now_s=now_s: now_s)
-            await here.worker.run_round()
+            await rig.worker.run_round()
         for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
             assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]
-            assert await here.worker.remaining() == taps
+            assert await rig.worker.remaining() == taps
 
 
-async def test_delivery_resumes_from_the_cursor_after_a_restart(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop()) as here:
-        await here.worker.run_round()
-    async with scene(tmp_path, Shop()) as here:
-        await here.until_delivered()
-        assert here.told() == SALES - 100
+async def test_delivery_resumes_from_the_cursor_after_a_restart(tmp_path):
+    async with open_rig(tmp_path, Shop()) as rig:
+        await rig.worker.run_round()
+    async with open_rig(tmp_path, Shop()) as rig:
+        await rig.until_delivered()
+        assert rig.delivered() == SALES - 100
 
 
-async def test_log_with_a_bad_signature_is_posted_completely(tmp_path: Path) -> None:
+async def test_log_with_a_bad_signature_is_posted_completely(tmp_path):
     venue = Venue("Forged")
     bar = LogWriter(venue.device("bar", Role.READER))
     while len(bar.entries) < SLICE_ENTRIES - 1:
@@ -373,7 +359,7 @@ async def test_log_with_a_bad_signature_is_posted_completely(tmp_path: Path) -> 
         assert (outcome.code, outcome.stored) == (BatchStatus.ACCEPTED, len(bar.entries))
 
 
-def test_signature_matches_a_standard_webhooks_library() -> None:
+def test_signature_matches_a_standard_webhooks_library():
     secret = b64decode("AAECAwQFBgcICQoLDA0ODxAREhMUFRYX")
     signed = signature_header([secret], "cf0a2594615bb7e5001c5363195f76d3", 1814649310, ACCEPTED)
     assert signed == "v1,J5awQdUNMbgtbqomyso8fmTN5ylBSocEpAdDbNx72Y8="

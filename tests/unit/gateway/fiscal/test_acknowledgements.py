@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import closing
 from dataclasses import replace
 from http import HTTPStatus
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -41,11 +40,11 @@ def bar(venue: Venue) -> EnrolledDevice:
 
 
 @pytest.fixture
-def books(venue: Venue) -> EnrolledDevice:
+def settlement(venue: Venue) -> EnrolledDevice:
     return venue.device("books", Role.SETTLEMENT)
 
 
-def test_acknowledgements_persist_and_never_regress(tmp_path: Path, venue: Venue, bar: EnrolledDevice) -> None:
+def test_acknowledgements_persist_and_never_regress(tmp_path, venue, bar):
     marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
     assert marks.newest() == {} and not (tmp_path / FISCAL_ACKS_FILE).exists()
     marks.put(mark)
@@ -59,12 +58,10 @@ def test_acknowledgements_persist_and_never_regress(tmp_path: Path, venue: Venue
     assert FiscalAckStore(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
 
 
-def test_new_machine_resumes_from_replicated_acknowledgements(
-    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
-) -> None:
+def test_new_machine_resumes_from_replicated_acknowledgements(tmp_path, venue, bar, settlement):
     mark, gateway = mark_about(bar), LogWriter(venue.device("gate", Role.GATEWAY), Lane.CONTROL)
     for one in (replace(mark, turn=2), mark, replace(mark, receipt=9)):
-        gateway.append(Kind.FISCAL_MARK, sign_mark(books.sign, one, books.certificate.der))
+        gateway.append(Kind.FISCAL_MARK, sign_mark(settlement.sign, one, settlement.certificate.der))
     gateway.append(Kind.FISCAL_MARK, sign_mark(bar.sign, replace(mark, receipt=999), bar.certificate.der))
     with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
         ledger.accept(offered([gateway]))
@@ -74,12 +71,10 @@ def test_new_machine_resumes_from_replicated_acknowledgements(
     assert marks.newest()[mark.register].turn == 3
 
 
-async def test_service_signs_only_changed_acknowledgements(
-    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
-) -> None:
+async def test_service_signs_only_changed_acknowledgements(tmp_path, venue, bar, settlement):
     marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
     with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
-        service = SettlementService(ledger, books.certificate, books, marks=marks)
+        service = SettlementService(ledger, settlement.certificate, settlement, marks=marks)
 
         async def page(since: int) -> StatementPage:
             request = Request("GET", "/v1/marks", {"since": str(since)}, b"", {})
@@ -105,44 +100,46 @@ class Service:
     """Serves one acknowledgement and records the requests."""
 
     def __init__(self, mark: bytes) -> None:
-        self.mark, self.epoch, self.asked = mark, b"1" * 16, list[int]()
+        self.mark, self.epoch, self.requests = mark, b"1" * 16, list[int]()
 
     async def marks(self, since: int) -> StatementPage:
-        self.asked.append(since)
+        self.requests.append(since)
         return StatementPage(self.epoch, 5, more=False, receipts=() if since else (self.mark,))
 
 
-async def test_minor_updates_are_rate_limited(
-    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
-) -> None:
-    mark, now_s, told = mark_about(bar), 0.0, list[FiscalAcksPublished]()
+async def test_minor_updates_are_rate_limited(tmp_path, venue, bar, settlement):
+    mark, now_s, notices = mark_about(bar), 0.0, list[FiscalAcksPublished]()
     service = Service(b"")
     async with open_device(venue.device("gate", Role.GATEWAY).write_directory(tmp_path / "gate")) as device:
-        marks = FiscalAckRelay(device, service, told.append, lambda: now_s)
+        marks = FiscalAckRelay(device, service, notices.append, lambda: now_s)
 
-        async def brings(**changes: Any) -> bool:
-            """Whether it is published when the service says that."""
+        async def is_published(**changes: Any) -> bool:
+            """Change the service's acknowledgement, and return whether the relay publishes it."""
             nonlocal mark
-            mark, before = replace(mark, **changes), len(told)
-            service.mark, service.epoch = sign_mark(books.sign, mark, books.certificate.der), str(mark).encode()
+            mark, before = replace(mark, **changes), len(notices)
+            service.mark, service.epoch = (
+                sign_mark(settlement.sign, mark, settlement.certificate.der),
+                str(mark).encode(),
+            )
             await marks.poll()
-            return len(told) > before
+            return len(notices) > before
 
-        assert await brings()
-        assert not await brings(receipt=413) and not await brings(receipt=414)
-        assert await brings(state=FiscalState.OUTAGE, turn=1)
-        assert await brings(receipt=500, acknowledged_ms=mark.acknowledged_ms + 3_600_000)
-        assert not await brings(receipt=501)
+        assert await is_published()
+        assert not await is_published(receipt=413) and not await is_published(receipt=414)
+        assert await is_published(state=FiscalState.OUTAGE, turn=1)
+        assert await is_published(receipt=500, acknowledged_ms=mark.acknowledged_ms + 3_600_000)
+        assert not await is_published(receipt=501)
         now_s += FISCAL_MARK_DELAY_S_MAX
-        assert await brings(receipt=502)
+        assert await is_published(receipt=502)
         assert device.views.fiscal_marks.newest(mark.register) == mark
 
 
-async def test_gateway_polls_only_if_configured_and_publishes_once(
-    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
-) -> None:
+async def test_gateway_polls_only_if_configured_and_publishes_once(tmp_path, venue, bar, settlement):
     manager = venue.device("office", Role.MANAGER, Role.GATEWAY)
-    service, told = Service(sign_mark(books.sign, mark_about(bar), books.certificate.der)), list[FiscalAcksPublished]()
+    service, notices = (
+        Service(sign_mark(settlement.sign, mark_about(bar), settlement.certificate.der)),
+        list[FiscalAcksPublished](),
+    )
     async with open_device(manager.write_directory(tmp_path / "gate")) as device:
 
         async def edit(change: ConfigEdit | None) -> None:
@@ -154,26 +151,25 @@ async def test_gateway_polls_only_if_configured_and_publishes_once(
             )
             await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
 
-        async def looks() -> None:
-            """Soon after its start: it does not ask again before it is time."""
-            await FiscalAckRelay(device, service, told.append).poll_if_due()
+        async def restart_and_poll() -> None:
+            await FiscalAckRelay(device, service, notices.append).poll_if_due()
 
-        await looks()
+        await restart_and_poll()
         await edit(None)
-        await looks()
-        assert not service.asked and not told
+        await restart_and_poll()
+        assert not service.requests and not notices
         await edit(ConfigEdit(fiscal="fr"))
-        held, marks = device.entries_held, FiscalAckRelay(device, service, told.append)
+        stored, marks = device.entries_held, FiscalAckRelay(device, service, notices.append)
         await marks.poll_if_due()
         await marks.poll_if_due()
-        assert (service.asked, told, device.entries_held) == ([0], [FiscalAcksPublished(1)], held + 1)
+        assert (service.requests, notices, device.entries_held) == ([0], [FiscalAcksPublished(1)], stored + 1)
         await marks.poll()
         service.epoch = b"2" * 16
         await marks.poll()
-        assert (service.asked[1:], device.entries_held) == ([5, 5, 0], held + 1), "another file of marks, and no news"
+        assert (service.requests[1:], device.entries_held) == ([5, 5, 0], stored + 1), "a new epoch publishes nothing"
         await edit(ConfigEdit(fiscal=NO_FISCAL))
-        await looks()
-        assert len(service.asked) == 4
+        await restart_and_poll()
+        assert len(service.requests) == 4
         await edit(ConfigEdit(fiscal="a later country"))
         document = device.venue.document()
         assert document is not None and document.fiscal is None

@@ -26,13 +26,13 @@ def sell(log: LogWriter, *numbers: int) -> None:
         log.append(Kind.SALE, SaleBody(number, number.to_bytes(16, "big"), order, (tender,)).encode())
 
 
-def held(log: LogWriter, without: Sequence[int] = ()) -> MoneyLog:
+def stored(log: LogWriter, without: Sequence[int] = ()) -> MoneyLog:
     entries = [decode_entry(data) for data in log.entries]
-    return MoneyLog(parse_genesis(log.entries[0], VENUE.root), [one for one in entries if one.seq not in without])
+    return MoneyLog(parse_genesis(log.entries[0], VENUE.root), [entry for entry in entries if entry.seq not in without])
 
 
-def numbers(*logs: MoneyLog, given_up: Sequence[bytes] = ()) -> list[int]:
-    return [sale.number for _, sale in order_sales(logs, given_up).sales]
+def numbers(*logs: MoneyLog, abandoned: Sequence[bytes] = ()) -> list[int]:
+    return [sale.number for _, sale in order_sales(logs, abandoned).sales]
 
 
 def three_starts() -> tuple[LogWriter, LogWriter, LogWriter]:
@@ -46,74 +46,68 @@ def three_starts() -> tuple[LogWriter, LogWriter, LogWriter]:
     return first, second, third
 
 
-def test_order_is_independent_of_arrival() -> None:
-    for logs in itertools.permutations(map(held, three_starts())):
+def test_order_is_independent_of_arrival():
+    for logs in itertools.permutations(map(stored, three_starts())):
         assert numbers(*logs) == [1, 2, 3, 4, 5, 6]
 
 
-def test_gap_blocks_later_sales() -> None:
+def test_gap_or_absent_log_blocks_later_sales():
     first, second, third = three_starts()
-    found = order_sales([held(third), held(second, without=[1]), held(first)])
-    assert [sale.number for _, sale in found.sales] == [1, 2]
-    assert found.missing == {second.log_id}
+    for middle in ([stored(second, without=[1])], []):
+        result = order_sales([stored(third), *middle, stored(first)])
+        assert [sale.number for _, sale in result.sales] == [1, 2]
+        assert result.missing == {second.log_id}
 
 
-def test_truncated_log_blocks_its_successor() -> None:
+def test_truncated_log_blocks_its_successor():
     first, second, third = three_starts()
-    assert numbers(held(first), held(second, without=[2]), held(third)) == [1, 2, 3]
+    assert numbers(stored(first), stored(second, without=[2]), stored(third)) == [1, 2, 3]
 
 
-def test_the_newest_log_may_end_anywhere() -> None:
+def test_the_newest_log_may_end_anywhere():
     first, second, _ = three_starts()
-    assert order_sales([held(first), held(second, without=[2])]).missing == frozenset()
+    assert order_sales([stored(first), stored(second, without=[2])]).missing == frozenset()
 
 
-def test_absent_log_blocks_its_successor() -> None:
-    first, second, third = three_starts()
-    found = order_sales([held(third), held(first)])
-    assert [sale.number for _, sale in found.sales] == [1, 2]
-    assert found.missing == {second.log_id}
-
-
-def test_logs_without_sales_may_be_absent() -> None:
+def test_logs_without_sales_may_be_absent():
     first = LogWriter(BAR)
     sell(first, 1)
     control = LogWriter(BAR, Lane.CONTROL)
     second = LogWriter(BAR, number=1, known=[first, control])
     sell(second, 2)
-    assert numbers(held(first), held(second)) == [1, 2]
+    assert numbers(stored(first), stored(second)) == [1, 2]
 
 
-def test_other_entry_kinds_are_skipped() -> None:
+def test_other_entry_kinds_are_skipped():
     log = LogWriter(BAR)
     sell(log, 1)
     log.append(Kind.TILL, TillBody(TillAction.SIGN_IN, 1).encode())
     log.append(Kind.SALE, b"no sale")
     sell(log, 2)
-    assert numbers(held(log)) == [1, 2]
-    assert numbers(held(log, without=[2])) == [1], "what is missing may be a sale"
+    assert numbers(stored(log)) == [1, 2]
+    assert numbers(stored(log, without=[2])) == [1], "what is missing may be a sale"
 
 
-def test_abandoned_logs_do_not_block() -> None:
+def test_abandoned_logs_do_not_block():
     first, second, third = three_starts()
-    assert numbers(held(first), held(third), given_up=[second.log_id]) == [1, 2, 5, 6]
-    torn = held(second, without=[1])
-    assert numbers(held(first), torn, held(third), given_up=[second.log_id]) == [1, 2, 4, 5, 6]
+    assert numbers(stored(first), stored(third), abandoned=[second.log_id]) == [1, 2, 5, 6]
+    torn = stored(second, without=[1])
+    assert numbers(stored(first), torn, stored(third), abandoned=[second.log_id]) == [1, 2, 4, 5, 6]
 
 
-def test_declared_entries_may_be_omitted() -> None:
+def test_declared_entries_may_be_omitted():
     first, second, third = three_starts()
-    done = MoneyLog(held(first).genesis, (), declared_seq=2)
-    begun = replace(held(second, without=[1]), declared_seq=1)
-    found = order_sales([held(third), begun, done], last_receipt=3)
-    assert [sale.number for _, sale in found.sales] == [4, 5, 6] and not found.missing
+    done = MoneyLog(stored(first).genesis, (), declared_seq=2)
+    begun = replace(stored(second, without=[1]), declared_seq=1)
+    result = order_sales([stored(third), begun, done], last_receipt=3)
+    assert [sale.number for _, sale in result.sales] == [4, 5, 6] and not result.missing
 
 
-def test_a_sale_in_both_branches_of_a_fork_is_one_sale() -> None:
+def test_a_sale_in_both_branches_of_a_fork_is_one_sale():
     log = LogWriter(BAR)
     other = log.fork()
     sell(log, 1, 2)
     other.time_ms += 5
     sell(other, 1)
-    both = MoneyLog(held(log).genesis, [*held(log).entries, *held(other).entries])
+    both = MoneyLog(stored(log).genesis, [*stored(log).entries, *stored(other).entries])
     assert numbers(both) == [1, 2]

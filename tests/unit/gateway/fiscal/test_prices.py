@@ -15,33 +15,33 @@ EURO = Currency("EUR", 2)
 GOOD = "product,price,vat,deposit\nBeer,6.50,20,1.00\nFries,4.35,10,\nBar,0,20,\n"
 
 
-def test_valid_french_price_list_is_accepted() -> None:
+def test_valid_french_price_list_is_accepted():
     assert len(read_prices(GOOD.encode(), EURO, french_mistakes)) == 4
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "message"),
     [
         ("6.50,20", "6.50,19", "line 2: France has no VAT rate of 19 %"),
         ("4.35,10", "4.35,", "line 3: its VAT is missing"),
         ("Bar,0,20,\n", "", "needs a line 'Bar'"),
     ],
 )
-def test_invalid_price_list_is_rejected_with_its_line(before: str, after: str, said: str) -> None:
+def test_invalid_price_list_is_rejected_with_its_line(before, after, message):
     data = GOOD.replace(before, after).encode()
-    assert read_prices(data, EURO), "elsewhere it is a good one"
-    with pytest.raises(BadPrices, match=said):
+    assert read_prices(data, EURO), "the list is valid outside France"
+    with pytest.raises(BadPrices, match=message):
         read_prices(data, EURO, french_mistakes)
 
 
-def test_example_company_is_valid() -> None:
+def test_example_company_is_valid():
     company = read_company(EXAMPLE.encode())
     assert company.locations[0].registers == ("Bar A",)
     assert read_settings(company.settings.as_strings()) == company.settings == Settings()
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "message"),
     [
         ("123456789", "12345678", "siren must be 9 digits"),
         ("12345678900011", "99945678900011", "must begin with the company's siren"),
@@ -52,12 +52,12 @@ def test_example_company_is_valid() -> None:
         ('"Riverside"', "7", "trade_name must be a string"),
     ],
 )
-def test_company_file_errors_are_explained(before: str, after: str, said: str) -> None:
-    with pytest.raises(BadCompany, match=said):
+def test_company_file_errors_are_explained(before, after, message):
+    with pytest.raises(BadCompany, match=message):
         read_company(EXAMPLE.replace(before, after).encode())
 
 
-def test_api_address_requires_tls_except_on_loopback() -> None:
+def test_api_address_requires_tls_except_on_loopback():
     assert parse_api_address("https://fiscal.example").is_tls
     assert parse_api_address("http://127.0.0.1:8890").port == 8890
     for text in ("http://fiscal.example", "fiscal.example", "https://a@b", "https://b/path", "ftp://b", "https://b:x"):
@@ -65,7 +65,7 @@ def test_api_address_requires_tls_except_on_loopback() -> None:
             parse_api_address(text)
 
 
-def test_unknown_and_unsupported_settings_are_rejected() -> None:
+def test_unknown_and_unsupported_settings_are_rejected():
     for name, value in (("colour", "red"), ("replay_hash", "red"), ("system_of", "bar"), ("late_after_s", "soon")):
         with pytest.raises(BadFiscalSetting):
             Settings().with_value(name, value)

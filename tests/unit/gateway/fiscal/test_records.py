@@ -66,20 +66,12 @@ def sold(
     about: bytes = b"",
 ) -> SaleBody:
     """Lines are kind, product, quantity, unit price, rate; the discount is on the first."""
-    gross = [quantity * unit - (discount if not at else 0) for at, (_, _, quantity, unit, _) in enumerate(lines)]
+    discounts = [discount] + [0] * (len(lines) - 1)
+    gross = [quantity * unit - off for (_, _, quantity, unit, _), off in zip(lines, discounts, strict=True)]
     net = net_amounts([(one, line[4]) for one, line in zip(gross, lines, strict=True)])
     found = tuple(
-        OrderLine(
-            kind,
-            product,
-            quantity,
-            unit,
-            discount if not at else 0,
-            DiscountReason.STAFF if discount else 0,
-            rate,
-            *sums,
-        )
-        for at, ((kind, product, quantity, unit, rate), *sums) in enumerate(zip(lines, gross, net, strict=True))
+        OrderLine(*item, off, DiscountReason.STAFF if discount else 0, rate, *amounts)
+        for (*item, rate), off, *amounts in zip(lines, discounts, gross, net, strict=True)
     )
     tenders = tuple(Tender(kind, minor, b"") for kind, minor in (by or {PaymentMethod.CASH: sum(gross)}).items())
     return SaleBody(412, bytes(16), Order(PRICES.digest, 1, 0, SOLD_MS - 16_000, found), tenders, about)
@@ -108,10 +100,10 @@ CUP: Final = (
 )
 
 
-def test_a_sale_is_an_intention_and_a_receipt() -> None:
-    begins, receipt = records(sold(*BEERS, by={PaymentMethod.WRISTBAND: 1500}))
-    assert (begins.time_ms, receipt.time_ms) == (SOLD_MS - 16_000, SOLD_MS)
-    assert golden(begins) == (
+def test_a_sale_is_an_intention_and_a_receipt():
+    intention, receipt = records(sold(*BEERS, by={PaymentMethod.WRISTBAND: 1500}))
+    assert (intention.time_ms, receipt.time_ms) == (SOLD_MS - 16_000, SOLD_MS)
+    assert golden(intention) == (
         '{"details":{"creators":[{"label":"C1","type":"PERSON"}]},"properties":{"begun_at":"2026-07-04T21:10:05+02:00",'
         '"receipt":"B07-AAAAAAAA-000412","sold_at":"2026-07-04T21:10:21+02:00"},"type":"TRANSACTION"}'
     )
@@ -125,13 +117,13 @@ def test_a_sale_is_an_intention_and_a_receipt() -> None:
     )
 
 
-def test_sales_of_a_test_event_are_marked_as_training() -> None:
+def test_sales_of_a_test_event_are_marked_as_training():
     entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, b"", b"")
-    begins, _ = records_of(entry, sold(*BEERS), replace(DECLARED, is_training=True), PRICES)
-    assert '"training":true' in golden(begins) and "training" not in golden(records(sold(*BEERS))[0])
+    intention, _ = records_of(entry, sold(*BEERS), replace(DECLARED, is_training=True), PRICES)
+    assert '"training":true' in golden(intention) and "training" not in golden(records(sold(*BEERS))[0])
 
 
-def taken_back(sale: SaleBody, lines: int) -> SaleBody:
+def refund_of(sale: SaleBody, lines: int) -> SaleBody:
     back = [
         replace(
             line,
@@ -146,18 +138,20 @@ def taken_back(sale: SaleBody, lines: int) -> SaleBody:
     return SaleBody(413, b"\1" * 16, order, (Tender(PaymentMethod.CASH, total, b""),), sale.nonce)
 
 
-def test_full_refund_is_a_cancellation() -> None:
+def test_full_refund_is_a_cancellation():
     sale = sold(*BEERS)
-    begins, cancels = records(taken_back(sale, 2), sale)
-    assert begins.time_ms == SOLD_MS, "its order repeats when the first sale was begun"
-    assert cancels.original_nonce == sale.nonce
-    assert golden(cancels, "id-of-412") == '{"reason":"Annulation","record":{"id":"id-of-412"},"type":"CANCELLATION"}'
+    intention, cancellation = records(refund_of(sale, 2), sale)
+    assert intention.time_ms == SOLD_MS, "its order repeats when the first sale was begun"
+    assert cancellation.original_nonce == sale.nonce
+    assert (
+        golden(cancellation, "id-of-412") == '{"reason":"Annulation","record":{"id":"id-of-412"},"type":"CANCELLATION"}'
+    )
 
 
-def test_partial_refund_is_a_correction_with_original_line_numbers() -> None:
+def test_partial_refund_is_a_correction_with_original_line_numbers():
     sale = sold(*BEERS)
-    _, corrects = records(taken_back(sale, 1), sale)
-    assert golden(corrects, "id-of-412") == (
+    _, correction = records(refund_of(sale, 1), sale)
+    assert golden(correction, "id-of-412") == (
         '{"data":{"breakdown":[{"code":"EXEMPT","type":"VAT_EXEMPTION"}],'
         '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000413"},'
         f'"entries":[{CUP.replace("SALE", "RETURN")}],'
@@ -167,8 +161,8 @@ def test_partial_refund_is_a_correction_with_original_line_numbers() -> None:
     )
 
 
-def test_refund_of_an_undeclared_sale_is_a_receipt() -> None:
-    _, receipt = records(taken_back(sold(*BEERS), 2))
+def test_refund_of_an_undeclared_sale_is_a_receipt():
+    _, receipt = records(refund_of(sold(*BEERS), 2))
     assert (receipt.kind, receipt.original_nonce) == (RecordOperation.RECEIPT, b"")
 
 
@@ -178,7 +172,7 @@ def entry_of(sale: SaleBody, at: int = 0) -> str:
     return canonical_json(body[at]).decode()
 
 
-def test_gifts_staff_prices_and_tips_are_labelled() -> None:
+def test_gifts_staff_prices_and_tips_are_labelled():
     gift, staff = (sold((LineKind.GOODS, 1, 1, 650, 2000), discount=discount) for discount in (650, 325))
     assert '"purpose":"GIFT"' in entry_of(gift) and '"value":{"base":"0.00","discount":"6.50"}' in entry_of(gift)
     assert '"purpose":"STANDARD"' in entry_of(staff) and '"value":{"base":"2.71","discount":"3.25"}' in entry_of(staff)
@@ -186,16 +180,14 @@ def test_gifts_staff_prices_and_tips_are_labelled() -> None:
     assert '"concept":"SERVICE"' in tip and '"text":"Pourboire"' in tip
 
 
-def test_cups_that_come_back_are_returns_and_lower_the_sums() -> None:
+def test_cups_that_come_back_are_returns_and_lower_the_sums():
     _, receipt = records(sold((LineKind.GOODS, 1, 1, 650, 2000), (LineKind.CUP_BACK, 3, -3, 100, None)))
-    assert (
-        '"quantity":"3"' in canonical_json(receipt.body).decode()
-        and '"type":"RETURN"' in canonical_json(receipt.body).decode()
-    )
+    body = canonical_json(receipt.body).decode()
+    assert '"quantity":"3"' in body and '"type":"RETURN"' in body
     assert receipt.body["totals"] == {"vat": {"amount": "1.08", "exclusive": "2.42", "inclusive": "3.50"}}
 
 
-def test_lines_rates_and_totals_agree_to_the_cent() -> None:
+def test_lines_rates_and_totals_agree_to_the_cent():
     _, receipt = records(
         sold(
             *[(LineKind.GOODS, 1, 1, 350, 2000)] * 3,
@@ -204,41 +196,38 @@ def test_lines_rates_and_totals_agree_to_the_cent() -> None:
         )
     )
     assert receipt.body["totals"] == {"vat": {"amount": "2.44", "exclusive": "15.61", "inclusive": "18.05"}}
-    assert [entry_of(sold(*[(LineKind.GOODS, 1, 1, 350, 2000)] * 3), at).count('"2.91"') for at in range(3)] == [
-        0,
-        0,
-        2,
-    ]
+    counts = [entry_of(sold(*[(LineKind.GOODS, 1, 1, 350, 2000)] * 3), at).count('"2.91"') for at in range(3)]
+    assert counts == [0, 0, 2]
 
 
 # --- Texts, price lists, rates ----------------------------------------------------------------------------------
 
 
-def test_a_name_is_cleaned_and_never_refused() -> None:
+def test_a_name_is_cleaned_and_never_refused():
     assert '"text":"Fish + chips"' in entry_of(sold((LineKind.GOODS, 2, 1, 435, 1000)))
     assert '"text":"Article 5"' in entry_of(sold((LineKind.GOODS, 5, 1, 100, 550)))
 
 
-def test_an_amount_that_was_typed_is_the_open_product() -> None:
+def test_manual_amount_is_declared_as_the_open_product():
     sale = SaleBody(
         1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(650),)), (Tender(PaymentMethod.CASH, 650, b""),)
     )
     entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
-    begins, receipt = records_of(entry, sale, DECLARED, PRICES)
-    assert begins.time_ms == SOLD_MS and '"label":"STAFF"' in golden(begins)
+    intention, receipt = records_of(entry, sale, DECLARED, PRICES)
+    assert intention.time_ms == SOLD_MS and '"label":"STAFF"' in golden(intention)
     assert '"text":"Bar"' in golden(receipt) and '"exclusive":"5.42"' in golden(receipt)
     with pytest.raises(NoPriceList, match="'Bar'"):
         records_of(entry, sale, DECLARED, None)
 
 
-def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
+def test_a_sale_waits_for_the_price_list_that_it_names():
     sale = sold(*BEERS)
     entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
     with pytest.raises(NoPriceList, match="has not arrived"):
         records_of(entry, sale, DECLARED, None)
 
 
-def test_unknown_vat_rate_is_rejected() -> None:
+def test_unknown_vat_rate_is_rejected():
     with pytest.raises(NoVatCode, match="no VAT rate of 19 %"):
         records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
 
@@ -265,13 +254,13 @@ def test_unknown_vat_rate_is_rejected() -> None:
         (Tender(PaymentMethod.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
     ],
 )
-def test_each_tender_is_a_payment(tender: Tender, payment: dict[str, str]) -> None:
+def test_each_tender_is_a_payment(tender, payment):
     details = {"amount": "6.50", "currency": "EUR"}
     assert build_payments([tender], WristbandPayment.OTHER) == [{**payment, "details": details}]
 
 
 @pytest.mark.parametrize("method", PaymentMethod)
-def test_every_payment_method_is_declared_as_the_table_says(method: PaymentMethod) -> None:
+def test_every_payment_method_is_declared_as_the_table_says(method):
     row = PAYMENT_METHODS[method]
     (payment,) = build_payments([Tender(method, -100, b"")] * (PAYMENTS_MAX + 1), WristbandPayment.OTHER)
     assert (payment["type"], payment.get("name")) == (row.fiscal_type, row.fiscal_name)
@@ -282,7 +271,7 @@ def test_every_payment_method_is_declared_as_the_table_says(method: PaymentMetho
 
 
 @pytest.mark.parametrize("method", PaymentMethod)
-def test_export_tables_include_every_payment_method(method: PaymentMethod) -> None:
+def test_export_tables_include_every_payment_method(method):
     sale = sold(*BEERS, by={method: 1500})
     entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
     sales = [Signed(SimpleNamespace(name="Bar A", serial=1), entry, sale)]
@@ -290,20 +279,20 @@ def test_export_tables_include_every_payment_method(method: PaymentMethod) -> No
     assert [row[CLOSING_COLUMNS.index("with VAT")] for row in closing_rows(sales, PARIS)] == ["15.00"] * 3
 
 
-def test_a_wristband_can_be_declared_as_a_card_or_a_voucher() -> None:
+def test_a_wristband_can_be_declared_as_a_card_or_a_voucher():
     paid = [Tender(PaymentMethod.WRISTBAND, 650, bytes(16))]
     (card,), (voucher,) = build_payments(paid, WristbandPayment.PREPAID), build_payments(paid, WristbandPayment.VOUCHER)
     assert (card["type"], card["number"], card["kind"]) == ("CARD", "****", "PREPAID")
     assert (voucher["type"], voucher["number"], voucher["kind"]) == ("VOUCHER", "WRISTBAND", "MULTIPLE")
 
 
-def test_a_free_drink_has_a_payment_too() -> None:
+def test_a_free_drink_has_a_payment_too():
     assert build_payments([], WristbandPayment.OTHER) == [
         {"type": "OTHER", "name": "Free", "details": {"amount": "0.00", "currency": "EUR"}}
     ]
 
 
-def test_more_tenders_than_the_api_takes_are_added_up() -> None:
+def test_excess_payments_are_merged_by_method():
     cards = [Tender(PaymentMethod.CARD, 100, b"************%04d " % at) for at in range(SALE_TENDERS_MAX - 1)]
     found = build_payments([*cards, Tender(PaymentMethod.CASH, 50, b"")], WristbandPayment.OTHER)
     assert [one["details"] for one in found] == [
@@ -315,7 +304,7 @@ def test_more_tenders_than_the_api_takes_are_added_up() -> None:
 # --- Limits and formats -----------------------------------------------------------------------------------------
 
 
-def test_our_own_limits_are_narrower_than_those_of_the_api() -> None:
+def test_our_own_limits_are_narrower_than_those_of_the_api():
     assert SALE_LINES_MAX <= 1000
     assert PRODUCT_NAME_CHARS_MAX <= TEXT_CHARS_MAX
     assert len(PaymentMethod) <= PAYMENTS_MAX, "added up by kind, they always fit"
@@ -328,15 +317,15 @@ NUMBER: Final = re.compile(r"[0-9A-Z_/\-.]{1,20}")
 
 @pytest.mark.parametrize("name", ["B07", "Bar à vin", "Главная сцена", "🍺", "x" * 64, "Straße 7", "-"])
 @pytest.mark.parametrize("receipt", [1, 999_999, 1_000_000, 2**32 - 1])
-def test_every_register_has_document_numbers(name: str, receipt: int) -> None:
+def test_every_register_has_document_numbers(name, receipt):
     assert NUMBER.fullmatch(document_number(name, b"\xff" * 16, receipt))
 
 
-def test_a_register_that_counts_from_one_again_repeats_no_number() -> None:
+def test_a_register_that_counts_from_one_again_repeats_no_number():
     assert document_number("B07", b"first" + bytes(11), 1) != document_number("B07", b"later" + bytes(11), 1)
 
 
-def test_times_have_25_characters_also_when_clocks_go_back() -> None:
+def test_times_have_25_characters_also_when_clocks_go_back():
     half_past_two = 1_792_888_200_000
     assert [format_timestamp(half_past_two + hour * 3_600_000, PARIS) for hour in (0, 1)] == [
         "2026-10-25T02:30:00+02:00",
@@ -345,5 +334,5 @@ def test_times_have_25_characters_also_when_clocks_go_back() -> None:
     assert {len(format_timestamp(time_ms, PARIS)) for time_ms in (0, SOLD_MS, 2**53)} == {25}
 
 
-def test_exempt_items_need_no_rate_code() -> None:
+def test_exempt_items_need_no_rate_code():
     assert VatCodes({}, "EXEMPT").code_for(None) is VatCodes({}, "EXEMPT").code_for(0) is None

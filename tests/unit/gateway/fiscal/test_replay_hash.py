@@ -1,53 +1,50 @@
-"""All six replay hash variants, checked against a worked example."""
+"""All six replay hash variants of the agent and of the mock API, checked against a worked example."""
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
 import pytest
 
-from gateway.fiscal.formats import Base64Alphabet, Json, JsonObject, canonical_json, encode_base64, sanitise_text
+from gateway.fiscal.formats import Base64Alphabet, canonical_json, encode_base64, sanitise_text
 from gateway.fiscal.replay_hash import HashVariant, replay_hash
+from gateway.fiscal_trial import replay as trial_replay
+from gateway.fiscal_trial import settings as trial_settings
 
-SYSTEM: Final = {"id": "019b3a00-0000-7000-8000-000000000001"}
+# The worked example of the published rules: a buffer of three records in canonical form, and its hashes by variant.
+SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"
 ANCHOR: Final = "019b3a10-0000-7000-8000-00000000000a"
 SIGNATURE: Final = "kFmmvuE3ka-JomjkopFv7zFUlcviqfpx5wY4-O_7lgnCSdjQNmnjxEtjVwtYhLVG"
-VAT: Final[JsonObject] = {
-    "type": "VAT_RATE",
-    "code": "STANDARD",
-    "percentage": "20",
-    "amount": "2.17",
-    "exclusive": "10.83",
-    "inclusive": "13.00",
-}
-BEGUN: Final[JsonObject] = {"type": "INTENTION", "system": SYSTEM, "operation": {"type": "TRANSACTION"}}
-BEER: Final[JsonObject] = {
-    "type": "ITEM",
-    "text": "Bière 50 cl",
-    "unit": {"quantity": "2", "price": {"inclusive": "6.50", "exclusive": "5.42"}},
-    "value": {"base": "10.83"},
-    "vat": VAT,
-}
-SOLD: Final[JsonObject] = {
-    "type": "TRANSACTION",
-    "record": {"id": ANCHOR, "offset": "0"},
-    "operation": {
-        "type": "RECEIPT",
-        "document": {"number": "B07-000412"},
-        "entries": [
-            {"type": "SALE", "data": BEER, "details": {"number": "1", "concept": "GOOD", "purpose": "STANDARD"}}
-        ],
-        "breakdown": [VAT],
-        "totals": {"vat": {"amount": "2.17", "exclusive": "10.83", "inclusive": "13.00"}},
-        "payments": [{"type": "OTHER", "name": "Cashless", "details": {"amount": "13.00", "currency": "EUR"}}],
-    },
-}
-BUFFER: Final = (
-    ("2026-07-04T21:10:05+02:00", BEGUN),
-    ("2026-07-04T21:10:21+02:00", SOLD),
-    ("2026-07-04T21:11:02+02:00", BEGUN),
+SENT: Final = (
+    (
+        '{"operation":{"content":{"operation":{"type":"TRANSACTION"},'
+        '"system":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"},'
+        '"record":{"id":"019b3a10-0000-7000-8000-00000000000a"},"recorded_at":"2026-07-04T21:10:05+02:00",'
+        '"seed":"kFmmvuE3ka-JomjkopFv7zFUlcviqfpx5wY4-O_7lgnCSdjQNmnjxEtjVwtYhLVG","type":"REPLAY"},'
+        '"system":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"}'
+    ),
+    (
+        '{"operation":{"content":{"operation":{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"10.83",'
+        '"inclusive":"13.00","percentage":"20","type":"VAT_RATE"}],"document":{"number":"B07-000412"},'
+        '"entries":[{"data":{"text":"Bière 50 cl","type":"ITEM","unit":{"price":{"exclusive":"5.42",'
+        '"inclusive":"6.50"},"quantity":"2"},"value":{"base":"10.83"},"vat":{"amount":"2.17","code":"STANDARD",'
+        '"exclusive":"10.83","inclusive":"13.00","percentage":"20","type":"VAT_RATE"}},"details":{"concept":"GOOD",'
+        '"number":"1","purpose":"STANDARD"},"type":"SALE"}],"payments":[{"details":{"amount":"13.00",'
+        '"currency":"EUR"},"name":"Cashless","type":"OTHER"}],"totals":{"vat":{"amount":"2.17","exclusive":"10.83",'
+        '"inclusive":"13.00"}},"type":"RECEIPT"},"record":{"id":"019b3a10-0000-7000-8000-00000000000a",'
+        '"offset":"0"},"type":"TRANSACTION"},"record":{"id":"019b3a10-0000-7000-8000-00000000000a"},'
+        '"recorded_at":"2026-07-04T21:10:21+02:00","seed":"S6tdQnFn+4P32Qjsv/B0MUXDYmMtfde0NYBWVtwhnlM=",'
+        '"type":"REPLAY"},"system":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"}'
+    ),
+    (
+        '{"operation":{"content":{"operation":{"type":"TRANSACTION"},'
+        '"system":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"},'
+        '"record":{"id":"019b3a10-0000-7000-8000-00000000000a"},"recorded_at":"2026-07-04T21:11:02+02:00",'
+        '"seed":"YBL1J3z+skJ5/P4dk/zad2udxIze1jeG+48YBWetqDg=","type":"REPLAY"},'
+        '"system":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"}'
+    ),
 )
-
 HASHES: Final = {
     HashVariant.WHOLE_CONTENT: (
         "S6tdQnFn+4P32Qjsv/B0MUXDYmMtfde0NYBWVtwhnlM=",
@@ -82,46 +79,26 @@ HASHES: Final = {
 }
 
 
-def replayed(recorded_at: str, record: Json, seed: str) -> JsonObject:
-    operation = {
-        "type": "REPLAY",
-        "recorded_at": recorded_at,
-        "record": {"id": ANCHOR},
-        "seed": seed,
-        "content": record,
-    }
-    return {"type": "INTENTION", "system": SYSTEM, "operation": operation}
-
-
-@pytest.mark.parametrize("reading", HashVariant)
-def test_three_records_are_hashed_as_in_the_worked_example(reading: HashVariant) -> None:
-    seed, found = SIGNATURE, []
-    for recorded_at, record in BUFFER:
-        seed = replay_hash(replayed(recorded_at, record, seed), reading, Base64Alphabet.STANDARD)
-        found.append(seed)
-    assert tuple(found) == HASHES[reading]
+@pytest.mark.parametrize("variant", HashVariant)
+def test_both_implementations_hash_as_in_the_worked_example(variant):
+    assert len(HashVariant) == len(trial_settings.ReplayHash)
+    trial_options = trial_settings.ReplayHash(variant.value), trial_settings.ReplayBase64.STANDARD
+    seed = SIGNATURE
+    for text, expected in zip(SENT, HASHES[variant], strict=True):
+        content = json.loads(text)
+        content["operation"]["seed"] = seed
+        seed = replay_hash(content, variant, Base64Alphabet.STANDARD)
+        assert seed == trial_replay.replay_hash(content, *trial_options) == expected
 
 
 @pytest.mark.proves("S4.6")
-def test_requests_match_the_worked_example() -> None:
-    recorded_at, record = BUFFER[1]
-    seed = HASHES[HashVariant.WHOLE_CONTENT][0]
-    assert canonical_json(replayed(recorded_at, record, seed)).decode() == (
-        '{"operation":{"content":{"operation":{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"1'
-        '0.83","inclusive":"13.00","percentage":"20","type":"VAT_RATE"}],"document":{"number":"B07-000412"},"'
-        'entries":[{"data":{"text":"Bière 50 cl","type":"ITEM","unit":{"price":{"exclusive":"5.42","inclusive'
-        '":"6.50"},"quantity":"2"},"value":{"base":"10.83"},"vat":{"amount":"2.17","code":"STANDARD","exclusi'
-        've":"10.83","inclusive":"13.00","percentage":"20","type":"VAT_RATE"}},"details":{"concept":"GOOD","n'
-        'umber":"1","purpose":"STANDARD"},"type":"SALE"}],"payments":[{"details":{"amount":"13.00","currency"'
-        ':"EUR"},"name":"Cashless","type":"OTHER"}],"totals":{"vat":{"amount":"2.17","exclusive":"10.83","inc'
-        'lusive":"13.00"}},"type":"RECEIPT"},"record":{"id":"019b3a10-0000-7000-8000-00000000000a","offset":"'
-        '0"},"type":"TRANSACTION"},"record":{"id":"019b3a10-0000-7000-8000-00000000000a"},"recorded_at":"2026'
-        '-07-04T21:10:21+02:00","seed":"S6tdQnFn+4P32Qjsv/B0MUXDYmMtfde0NYBWVtwhnlM=","type":"REPLAY"},"syste'
-        'm":{"id":"019b3a00-0000-7000-8000-000000000001"},"type":"INTENTION"}'
-    )
+def test_requests_match_the_worked_example():
+    for text in SENT:
+        unsorted = json.loads(text, object_pairs_hook=lambda pairs: dict(reversed(pairs)))
+        assert canonical_json(unsorted).decode() == text
 
 
-def test_hash_can_use_url_safe_base64() -> None:
+def test_hash_can_use_url_safe_base64():
     assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.STANDARD) == "+//+"
     assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.URL) == "-__-"
 
@@ -139,5 +116,5 @@ def test_hash_can_use_url_safe_base64() -> None:
         ("x" * 300, "x" * 256),
     ],
 )
-def test_sanitised_text_has_no_ambiguous_characters(text: str, cleaned: str) -> None:
+def test_sanitised_text_has_no_ambiguous_characters(text, cleaned):
     assert sanitise_text(text, 256) == cleaned

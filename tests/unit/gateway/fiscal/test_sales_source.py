@@ -28,21 +28,28 @@ class Ledger:
 
     def __init__(self, directory: Path) -> None:
         self.venue, self.directory, self.now_ms = Venue(), directory, 1_000
-        self.sold = LedgerSalesSource(directory, self.venue.root, lambda: self.now_ms)
+        self.source = LedgerSalesSource(directory, self.venue.root, lambda: self.now_ms)
 
-    def arrives(self, *logs: LogWriter) -> set[str]:
+    def receive(self, *logs: LogWriter) -> set[str]:
         with closing(SqliteLedger(self.directory / DATABASE_FILE, self.venue.root)) as ledger:
             for log in logs:
-                ledger.accept([OfferedBatch(*one) for one in log.runs()])
-        return self.sold.refresh()
+                ledger.accept([OfferedBatch(*item) for item in log.runs()])
+        return self.source.refresh()
 
     def numbers(self, sent: dict[bytes, ProcessedSale] | None = None) -> list[int]:
-        return [one.body.number for one in self.sold.waiting(BAR, sent or {}).sales]
+        return [item.body.number for item in self.source.waiting(BAR, sent or {}).sales]
 
 
-def sells(log: LogWriter, *numbers: int) -> None:
+def sell(log: LogWriter, *numbers: int) -> None:
     for number in numbers:
         log.append(Kind.SALE, replace(sold(*BEERS), number=number, nonce=number.to_bytes(16, "big")).encode())
+
+
+def processed(*sales) -> dict[bytes, ProcessedSale]:
+    return {
+        s.body.nonce: ProcessedSale(s.body.nonce, s.serial, s.entry.log_id, s.entry.seq, s.body.number, "s", "r", 0)
+        for s in sales
+    }
 
 
 @pytest.fixture
@@ -50,67 +57,57 @@ def ledger(tmp_path: Path) -> Ledger:
     return Ledger(tmp_path)
 
 
-def test_sales_are_read_as_they_arrive(ledger: Ledger) -> None:
-    assert ledger.sold.refresh() == set(), "there is no ledger yet"
+def test_sales_are_read_as_they_arrive(ledger):
+    assert ledger.source.refresh() == set(), "there is no ledger yet"
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
-    sells(log, 1, 2)
-    assert ledger.arrives(log) == {BAR}
-    assert ledger.sold.refresh() == set()
-    first, second = ledger.sold.waiting(BAR, {}).sales
-    sent = {
-        one.body.nonce: ProcessedSale(
-            one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0
-        )
-        for one in (first, second)
-    }
-    assert ledger.sold.sale(sent[second.body.nonce]) == second.body
-    assert ledger.numbers(sent) == [] and not ledger.sold.has_new_entries(BAR)
-    sells(log, 3)
-    ledger.arrives(log)
-    assert ledger.sold.has_new_entries(BAR) and ledger.numbers(sent) == [3]
+    sell(log, 1, 2)
+    assert ledger.receive(log) == {BAR}
+    assert ledger.source.refresh() == set()
+    first, second = ledger.source.waiting(BAR, {}).sales
+    sent = processed(first, second)
+    assert ledger.source.sale(sent[second.body.nonce]) == second.body
+    assert ledger.numbers(sent) == [] and not ledger.source.has_new_entries(BAR)
+    sell(log, 3)
+    ledger.receive(log)
+    assert ledger.source.has_new_entries(BAR) and ledger.numbers(sent) == [3]
 
 
-def test_fork_hides_no_sale_of_its_other_branch(ledger: Ledger) -> None:
+def test_fork_hides_no_sale_of_its_other_branch(ledger):
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
-    sells(log, 1)
+    sell(log, 1)
     other = log.fork()
-    sells(log, 2)
-    ledger.arrives(log)
-    (first, second) = ledger.sold.waiting(BAR, {}).sales
-    sent = {
-        one.body.nonce: ProcessedSale(
-            one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0
-        )
-        for one in (first, second)
-    }
+    sell(log, 2)
+    ledger.receive(log)
+    (first, second) = ledger.source.waiting(BAR, {}).sales
+    sent = processed(first, second)
     ledger.numbers(sent)
     other.time_ms += 5
-    sells(other, 3)
-    ledger.arrives(other)
+    sell(other, 3)
+    ledger.receive(other)
     assert ledger.numbers(sent) == [3]
 
 
-def test_register_that_was_enrolled_anew_counts_from_one_again(ledger: Ledger) -> None:
+def test_register_that_was_enrolled_anew_counts_from_one_again(ledger):
     old, new = (LogWriter(ledger.venue.device(BAR, Role.READER)) for _ in range(2))
-    sells(old, 1, 2)
+    sell(old, 1, 2)
     new.append(Kind.SALE, replace(sold(*BEERS), number=1, nonce=b"n" * 16).encode())
-    ledger.arrives(old, new)
+    ledger.receive(old, new)
     assert ledger.numbers() == [1, 2, 1]
 
 
-def test_typed_amount_uses_the_effective_price_list_with_an_open_product(ledger: Ledger) -> None:
+def test_typed_amount_uses_the_effective_price_list_with_an_open_product(ledger):
     office = LogWriter(ledger.venue.device("office", Role.MANAGER), Lane.CONTROL)
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
     typed = replace(
         sold(*BEERS), number=1, order=replace(sold(*BEERS).order, catalogue=b"", lines=(open_amount_line(500),))
     )
     log.append(Kind.SALE, replace(typed, tenders=(Tender(PaymentMethod.CASH, 500, b""),)).encode())
-    ledger.arrives(log)
-    (sale,) = ledger.sold.waiting(BAR, {}).sales
-    assert ledger.sold.prices(sale) is None
-    without = replace(PRICES, products=tuple(one for one in PRICES.products if one.name != "Bar"), digest=b"")
+    ledger.receive(log)
+    (sale,) = ledger.source.waiting(BAR, {}).sales
+    assert ledger.source.prices(sale) is None
+    without = replace(PRICES, products=tuple(item for item in PRICES.products if item.name != "Bar"), digest=b"")
     office.append(Kind.CATALOGUE, without.encode())
     office.append(Kind.CATALOGUE, PRICES.encode())
-    ledger.arrives(office)
-    found = ledger.sold.prices(sale)
+    ledger.receive(office)
+    found = ledger.source.prices(sale)
     assert found is not None and found.digest == PRICES.digest

@@ -15,7 +15,7 @@ from tests.factory import Venue
 
 EPOCH = bytes(16)
 LANES = {b"S": Lane.TELEMETRY, b"M": Lane.MONEY, b"C": Lane.CONTROL}
-"""Of a log, by the first letter of its id."""
+"""The lane of a log, by the first letter of its id."""
 
 
 @dataclass
@@ -37,100 +37,91 @@ class Logs:
         count = min(500, last_seq + 1 - first_seq)
         return OfferedBatch(target.log_id, count, bytes(400 * count))
 
-    async def publish(self, receipt: bytes) -> None:
-        raise AssertionError("there is no receipt")
-
-    def has_check_response(self, answer: bytes) -> bool:
-        raise AssertionError("there is no answer")
-
-    async def publish_check_response(self, answer: bytes) -> None:
-        raise AssertionError("there is no answer")
-
 
 @dataclass
-class Line:
-    """A service that accepts everything at `bytes_a_second`, and records its requests in `asked`."""
+class Uplink:
+    """A service that accepts everything at `bytes_per_s`, and records its requests in `requests`."""
 
     logs: Logs
-    bytes_a_second: float
-    comes_after_a_batch: dict[str, int] = field(default_factory=dict)
-    books_for_s: float = 0.0
-    asked: list[str] = field(default_factory=list)
+    bytes_per_s: float
+    arrivals: dict[str, int] = field(default_factory=dict)
+    posting_s: float = 0.0
+    requests: list[str] = field(default_factory=list)
     now: float = 0.0
 
     async def heads(self) -> HeadsResponse:
         return HeadsResponse(EPOCH, ())
 
     async def post_runs(self, runs: list[OfferedBatch]) -> UploadResponse:
-        self.now += sum(len(run.blob) for run in runs) / self.bytes_a_second + self.books_for_s
-        self.asked.append(" ".join(dict.fromkeys(run.log_id.decode().strip() for run in runs)))
-        self.logs.entries |= self.comes_after_a_batch
+        self.now += sum(len(run.blob) for run in runs) / self.bytes_per_s + self.posting_s
+        self.requests.append(" ".join(dict.fromkeys(run.log_id.decode().strip() for run in runs)))
+        self.logs.entries |= self.arrivals
         outcomes = tuple(BatchResult(BatchStatus.ACCEPTED, stored=run.count) for run in runs)
-        return UploadResponse(EPOCH, outcomes, (), self.books_for_s)
+        return UploadResponse(EPOCH, outcomes, (), self.posting_s)
 
     async def receipts(self, since: int) -> StatementPage:
-        self.asked.append("receipts")
+        self.requests.append("receipts")
         return StatementPage(EPOCH, since, more=False, receipts=())
 
     async def checks(self, since: int) -> StatementPage:
-        self.asked.append("checks")
+        self.requests.append("checks")
         return StatementPage(EPOCH, since, more=False, receipts=())
 
 
-def sender(line: Line) -> Sender:
-    return Sender(line.logs, line, Venue().root, Random(1), lambda notice: None, lambda: line.now)
+def sender(uplink: Uplink, notify=lambda notice: None) -> Sender:
+    return Sender(uplink.logs, uplink, Venue().root, Random(1), notify, lambda: uplink.now)
 
 
-async def test_online_check_waits_for_one_upload_and_not_for_the_backlog() -> None:
-    line = Line(Logs({"Money": 3000}), bytes_a_second=125_000, comes_after_a_batch={"Control": 2})
-    await sender(line).run_round()
-    assert line.asked[:4] == ["Money", "checks", "Control", "checks"]
-    assert line.asked[-3:] == ["Money", "checks", "receipts"]
+async def test_online_check_waits_for_one_upload_and_not_for_the_backlog():
+    uplink = Uplink(Logs({"Money": 3000}), bytes_per_s=125_000, arrivals={"Control": 2})
+    await sender(uplink).run_round()
+    assert uplink.requests[:4] == ["Money", "checks", "Control", "checks"]
+    assert uplink.requests[-3:] == ["Money", "checks", "receipts"]
 
 
-async def test_slow_service_still_gets_large_uploads() -> None:
-    line = Line(Logs({"Money": 30_000}), bytes_a_second=50_000_000, books_for_s=20.0)
-    await sender(line).run_round()
-    assert line.asked.count("Money") == 1 + 6  # The first batch only measures the line.
+async def test_slow_service_still_gets_large_uploads():
+    uplink = Uplink(Logs({"Money": 30_000}), bytes_per_s=50_000_000, posting_s=20.0)
+    await sender(uplink).run_round()
+    assert uplink.requests.count("Money") == 1 + 6  # The first batch only measures the line.
 
 
-async def test_control_logs_go_first_then_money_then_telemetry() -> None:
-    line = Line(Logs({"Samples": 700, "Money": 700, "Control": 1}), bytes_a_second=125_000)
-    await sender(line).run_round()
-    batches = [asked for asked in line.asked if asked != "checks"]
+async def test_control_logs_go_first_then_money_then_telemetry():
+    uplink = Uplink(Logs({"Samples": 700, "Money": 700, "Control": 1}), bytes_per_s=125_000)
+    await sender(uplink).run_round()
+    batches = [request for request in uplink.requests if request != "checks"]
     assert batches == ["Control", "Money", "Money Samples", "Samples", "receipts"]
 
 
-async def test_one_second_of_traffic_fits_in_one_upload() -> None:
-    line = Line(Logs({"Samples": 3, "Money": 5, "Control": 1}), bytes_a_second=125_000)
-    await sender(line).run_round()
-    assert line.asked == ["Control Money Samples", "checks", "receipts"]
+async def test_one_second_of_traffic_fits_in_one_upload():
+    uplink = Uplink(Logs({"Samples": 3, "Money": 5, "Control": 1}), bytes_per_s=125_000)
+    await sender(uplink).run_round()
+    assert uplink.requests == ["Control Money Samples", "checks", "receipts"]
 
 
-async def test_entries_arriving_during_a_resend_do_not_count_as_changed() -> None:
-    line = Line(Logs({"Money": 5}), bytes_a_second=125_000, comes_after_a_batch={"More": 3})
-    told: list[SenderNotice] = []
-    gateway = Sender(line.logs, line, Venue().root, Random(1), told.append, lambda: line.now)
+async def test_entries_arriving_during_a_resend_do_not_count_as_changed():
+    uplink = Uplink(Logs({"Money": 5}), bytes_per_s=125_000, arrivals={"More": 3})
+    notices: list[SenderNotice] = []
+    gateway = sender(uplink, notices.append)
     gateway.resend()
     await gateway.run_round()
-    assert [notice.resent for notice in told if isinstance(notice, ResendFinished)] == [5]
+    assert [notice.resent for notice in notices if isinstance(notice, ResendFinished)] == [5]
 
 
 async def test_uploads_take_seconds_at_32_kbit_s():
-    line = Line(Logs({"Money": 2000}), bytes_a_second=4000)
+    uplink = Uplink(Logs({"Money": 2000}), bytes_per_s=4000)
     times = [0.0]
-    gateway = Sender(line.logs, line, Venue().root, Random(1), lambda _: times.append(line.now), lambda: line.now)
+    gateway = sender(uplink, lambda _: times.append(uplink.now))
     await gateway.run_round()
     assert gateway.remaining() == 0
     assert max(after - before for before, after in pairwise(times)) < 10
 
 
 async def test_steady_flow_of_control_entries_does_not_starve_a_backlog_of_sales():
-    line = Line(Logs({"Money": 2000, "Control": 1}), bytes_a_second=4000)
+    uplink = Uplink(Logs({"Money": 2000, "Control": 1}), bytes_per_s=4000)
 
     def grow(notice):
-        line.logs.entries["Control"] += 1
-        assert len(line.asked) < 200
+        uplink.logs.entries["Control"] += 1
+        assert len(uplink.requests) < 200
 
-    await Sender(line.logs, line, Venue().root, Random(1), grow, lambda: line.now).run_round()
-    assert line.asked[-3:] == ["Control Money", "checks", "receipts"]
+    await sender(uplink, grow).run_round()
+    assert uplink.requests[-3:] == ["Control Money", "checks", "receipts"]

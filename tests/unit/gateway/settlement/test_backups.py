@@ -36,8 +36,8 @@ class Service:
     def start(self) -> None:
         self.ledger = SqliteLedger(self.path, VENUE.root)
 
-    def hear_of_another_bar(self) -> None:
-        """Three entries of a till, three of a bar."""
+    def upload_new_logs(self) -> None:
+        """Upload three entries from a new till and three from a new bar."""
         self._bars += 1
         till = LogWriter(VENUE.device(f"till {self._bars}", Role.TILL))
         bar = LogWriter(VENUE.device(f"bar {self._bars}", Role.READER))
@@ -50,25 +50,25 @@ class Service:
 
 @pytest.fixture
 def service(tmp_path: Path) -> Iterator[Service]:
-    made = Service(tmp_path)
-    made.hear_of_another_bar()
-    yield made
-    made.ledger.close()
+    service = Service(tmp_path)
+    service.upload_new_logs()
+    yield service
+    service.ledger.close()
 
 
-def test_read_only_ledger_is_a_stable_snapshot(service: Service) -> None:
-    with closing(SqliteLedger(service.path, VENUE.root, read_only=True)) as looked_at:
-        before = ledger_report(looked_at)
-        service.hear_of_another_bar()
-        assert ledger_report(looked_at) == before
-        assert len(looked_at.changes(0, 100).heads) == 2
+def test_read_only_ledger_is_a_stable_snapshot(service):
+    with closing(SqliteLedger(service.path, VENUE.root, read_only=True)) as snapshot:
+        before = ledger_report(snapshot)
+        service.upload_new_logs()
+        assert ledger_report(snapshot) == before
+        assert len(snapshot.changes(0, 100).heads) == 2
     assert service.ledger.totals().entries == 12
 
 
-def test_live_backup_is_complete_and_each_restore_gets_a_new_epoch(service: Service, tmp_path: Path) -> None:
+def test_live_backup_is_complete_and_each_restore_gets_a_new_epoch(service, tmp_path):
     backup, epochs = tmp_path / "backup.db", set()
     assert back_up(service.path, VENUE.root.venue_id, backup) == 6
-    service.hear_of_another_bar()
+    service.upload_new_logs()
     for name in ("one", "two"):
         restored = tmp_path / name / DATABASE_FILE
         restored.parent.mkdir()
@@ -80,7 +80,7 @@ def test_live_backup_is_complete_and_each_restore_gets_a_new_epoch(service: Serv
     assert len({*epochs, service.ledger.epoch}) == 3
 
 
-def test_backup_replaces_no_file(service: Service, tmp_path: Path) -> None:
+def test_backup_replaces_no_file(service, tmp_path):
     earlier = tmp_path / "backup.db"
     earlier.write_bytes(b"the backup of Friday")
     with pytest.raises(AlreadyExists):
@@ -88,7 +88,7 @@ def test_backup_replaces_no_file(service: Service, tmp_path: Path) -> None:
     assert earlier.read_bytes() == b"the backup of Friday"
 
 
-def test_backup_of_a_damaged_ledger_fails(service: Service, tmp_path: Path) -> None:
+def test_backup_of_a_damaged_ledger_fails(service, tmp_path):
     service.ledger.close()
     with service.path.open("r+b") as file:
         file.seek(4096 * 3)
@@ -99,7 +99,7 @@ def test_backup_of_a_damaged_ledger_fails(service: Service, tmp_path: Path) -> N
     assert set(tmp_path.iterdir()) == before
 
 
-def test_copy_without_its_wal_is_detected(service: Service, tmp_path: Path) -> None:
+def test_copy_without_its_wal_is_detected(service, tmp_path):
     copy = tmp_path / "copy.db"
     assert inspect_ledger_file(copy) is LedgerFileState.ABSENT
     shutil.copy(service.path, copy)
@@ -108,7 +108,7 @@ def test_copy_without_its_wal_is_detected(service: Service, tmp_path: Path) -> N
     service.ledger.close()
     assert inspect_ledger_file(service.path) is LedgerFileState.COMPLETE
     service.start()
-    service.hear_of_another_bar()
+    service.upload_new_logs()
     shutil.copy(service.path, copy)
     assert inspect_ledger_file(service.path) is LedgerFileState.COMPLETE
     assert inspect_ledger_file(copy) is LedgerFileState.WAL_MISSING
@@ -117,30 +117,28 @@ def test_copy_without_its_wal_is_detected(service: Service, tmp_path: Path) -> N
         inspect_ledger_file(copy)
 
 
-def test_backup_beside_a_stale_wal_is_not_opened(service: Service, tmp_path: Path) -> None:
+def test_backup_beside_a_stale_wal_is_not_opened(service, tmp_path):
     back_up(service.path, VENUE.root.venue_id, tmp_path / "backup.db")
-    cut_off = tmp_path / "cut off" / DATABASE_FILE
-    cut_off.parent.mkdir()
-    shutil.copy(f"{service.path}-wal", f"{cut_off}-wal")
-    shutil.copy(tmp_path / "backup.db", cut_off)
+    crashed = tmp_path / "cut off" / DATABASE_FILE
+    crashed.parent.mkdir()
+    shutil.copy(f"{service.path}-wal", f"{crashed}-wal")
+    shutil.copy(tmp_path / "backup.db", crashed)
     with pytest.raises(LedgerDamaged, match="does not belong to the ledger"):
-        inspect_ledger_file(cut_off)
+        inspect_ledger_file(crashed)
 
 
-def test_startup_reports_a_reader_that_blocks_the_checkpoint(
-    service: Service, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_startup_reports_a_reader_that_blocks_the_checkpoint(service, capsys, monkeypatch):
     monkeypatch.setattr("gateway.settlement.database.BUSY_MS", 1)
     service.ledger._db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
     with closing(SqliteLedger(service.path, VENUE.root, read_only=True)):
         service.ledger.close()
         service.start()
         assert "is being read by" in capsys.readouterr().err
-        service.hear_of_another_bar()
+        service.upload_new_logs()
     assert service.ledger.totals().entries == 12
 
 
-def test_cache_holds_the_pages_of_the_largest_batch_so_that_each_is_written_once(service: Service) -> None:
+def test_cache_holds_the_pages_of_the_largest_batch_so_that_each_is_written_once(service):
     ((minus_kib,),) = service.ledger._db.execute("PRAGMA cache_size").fetchall()
     assert isinstance(minus_kib, int)
     assert -minus_kib * 1024 > 3 * UPSTREAM_BATCH_BYTES_MAX, "with its indexes an entry takes twice its bytes"

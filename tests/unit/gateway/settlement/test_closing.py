@@ -53,7 +53,7 @@ class Night:
         self.office = LogWriter(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
         self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
 
-    def decide(self, limits: ConfiguredLimits) -> None:
+    def configure(self, limits: ConfiguredLimits) -> None:
         fields = ConfigFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16), limits)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
@@ -62,9 +62,9 @@ class Night:
         logs = [*self.tills, *self.bars, self.control, self.office]
         self.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
         assert self.ledger.totals().balanced
-        return self.shown()
+        return self.report_lines()
 
-    def shown(self) -> list[str]:
+    def report_lines(self) -> list[str]:
         return list(format_ledger(self.ledger, NOW_MS))
 
 
@@ -75,8 +75,8 @@ def night(tmp_path: Path) -> Iterator[Night]:
         yield night
 
 
-def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night):
+    night.configure(ConfiguredLimits())
     bands = [Wristband(night.venue, number) for number in range(2)]
     for till, band in zip(night.tills, bands, strict=True):
         band.issue(till, 2000)
@@ -91,7 +91,7 @@ def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night: Nig
     assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
 
 
-def test_open_bars_and_duplicated_devices_are_reported(night: Night) -> None:
+def test_open_bars_and_duplicated_devices_are_reported(night):
     never = night.venue.device("Bar 3", Role.READER)
     night.office.append(Kind.DEVICE, never.certificate.der)
     night.control.append(Kind.END, EndBody(None, ()).encode())
@@ -110,36 +110,36 @@ def test_open_bars_and_duplicated_devices_are_reported(night: Night) -> None:
     assert [bar["device"] for bar in report["open"] if bar["heard_ms"] is None] == ["Bar 3"]
 
 
-def test_a_till_that_signed_more_than_its_caps_is_named(night: Night) -> None:
+def test_a_till_that_signed_more_than_its_caps_is_named(night):
     Wristband(night.venue, 1).issue(night.tills[0], 1000)
     Wristband(night.venue, 2).issue(night.tills[1], 1_000_000)
     assert not any(line.startswith("look at") for line in night.settle()), "no caps are known here yet"
-    night.decide(ConfiguredLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
+    night.configure(ConfiguredLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
     (first, second) = [line for line in night.settle() if line.startswith("look at")]
-    assert first.startswith("look at Till 2: it put EUR 10000.00 on a wristband in one tap")
+    assert first.startswith("look at Till 2: it topped up EUR 10000.00 in one tap")
     assert "tapmesh venue revoke 'Till 2'" in second
 
 
-def test_online_check_caps_payouts_of_a_forged_balance(night: Night) -> None:
+def test_online_check_caps_payouts_of_a_forged_balance(night):
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1_000_000)
     asked = record_hash(band.sealed)
     night.control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, asked, Limit.CEILING).encode())
     night.settle()
-    assert answer(night) == (CheckVerdict.ALLOWED, 1_000_000), "no caps are known here yet"
-    night.decide(ConfiguredLimits(payout_cap_minor=8000))
+    assert verdict(night) == (CheckVerdict.ALLOWED, 1_000_000), "no caps are known here yet"
+    night.configure(ConfiguredLimits(payout_cap_minor=8000))
     night.settle()
-    assert answer(night) == (CheckVerdict.ALLOWED, 8000)
+    assert verdict(night) == (CheckVerdict.ALLOWED, 8000)
 
 
-def answer(night: Night) -> tuple[CheckVerdict, int]:
+def verdict(night: Night) -> tuple[CheckVerdict, int]:
     (question,) = night.ledger.answered(0, 9).questions
     assert question.judgement is not None
     return question.judgement.verdict, question.judgement.allowed_minor
 
 
-def test_missing_taps_are_reported_but_not_posted(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_missing_taps_are_reported_but_not_posted(night):
+    night.configure(ConfiguredLimits())
     dead_till, dead_bar = LogWriter(night.tills[1].device, number=1), LogWriter(night.bars[1].device, number=1)
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1000)
@@ -148,9 +148,9 @@ def test_missing_taps_are_reported_but_not_posted(night: Night) -> None:
     band.sell(dead_bar, 200)
     band.sell(dead_bar, 250)
     band.sell(night.bars[0], 10)
-    given_up = band.propose(night.bars[0].device, Operation.SALE, 100)
-    night.bars[0].abort(given_up.tap_id, given_up.written)
-    band.sealed = given_up.written
+    aborted = band.propose(night.bars[0].device, Operation.SALE, 100)
+    night.bars[0].abort(aborted.tap_id, aborted.written)
+    band.sealed = aborted.written
     band.sell(night.bars[0], 20)
     assert [line for line in night.settle() if line.startswith("not in the books")] == [
         f"not in the books: {what} put on. Wristbands show them, and that {name} was the last to write"
@@ -160,18 +160,18 @@ def test_missing_taps_are_reported_but_not_posted(night: Night) -> None:
         )
     ]
     night.ledger.accept([OfferedBatch(*run) for log in (dead_till, dead_bar) for run in log.runs()])
-    assert not any(line.startswith("not in the books") for line in night.shown())
+    assert not any(line.startswith("not in the books") for line in night.report_lines())
 
 
-def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(night: Night) -> None:
-    night.decide(ConfiguredLimits(copy_cap_minor=200))
+def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(night):
+    night.configure(ConfiguredLimits(copy_cap_minor=200))
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1000)
     consumed, copy = record_hash(band.sealed)[:16], band.clone()
     band.sell(night.bars[0], 300)
-    theirs = copy.sell(night.bars[1], 400)
+    clone_sale = copy.sell(night.bars[1], 400)
     night.settle()
-    night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, theirs.tap_id, 400).encode())
+    night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, clone_sale.tap_id, 400).encode())
     Wristband(night.venue, 2).reissue(night.tills[0], band, 700)
     lines, accounts = night.settle(), night.ledger.totals().accounts
     assert (accounts[Account.BORNE_BY_VENUE], accounts[Account.CARD_LIABILITY], accounts[Account.LOSS]) == (
@@ -189,21 +189,21 @@ def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(n
     assert audit(night.directory, night.venue.root).differences == ()
 
 
-def test_reused_tap_id_does_not_misattribute_a_clone_purchase(night: Night) -> None:
+def test_reused_tap_id_does_not_misattribute_a_clone_purchase(night):
     for number in range(4):
         band = Wristband(night.venue, number)
         band.issue(night.tills[0], 1000)
         consumed, copy = record_hash(band.sealed)[:16], band.clone()
         band.sell(night.bars[0], 100)
-        theirs = copy.sell(night.bars[1], 400)
-        band.tap(night.bars[0], Operation.SALE, 200, tap_id=theirs.tap_id)
-        night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, theirs.tap_id, 400).encode())
+        clone_sale = copy.sell(night.bars[1], 400)
+        band.tap(night.bars[0], Operation.SALE, 200, tap_id=clone_sale.tap_id)
+        night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, clone_sale.tap_id, 400).encode())
     night.settle()
-    assert {(one.bar, one.bought_minor) for one in night.ledger.borne_by_venue(9)} == {("Bar 2", 400)}
+    assert {(item.bar, item.bought_minor) for item in night.ledger.borne_by_venue(9)} == {("Bar 2", 400)}
 
 
-def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(night):
+    night.configure(ConfiguredLimits())
     first, second = Wristband(night.venue, 1), Wristband(night.venue, 2)
     first.issue(night.tills[0], 2000)
     second.issue(night.tills[1], 1000)
@@ -217,7 +217,7 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
     assert "  Bar 1: EUR 6.55" in lines
     assert "  Bar 2: EUR 7.77 (EUR 9.77 sold, EUR 2.00 given back)" in lines
     report: dict[str, Any] = ledger_report(night.ledger)
-    assert sum(one["owed_minor"] for one in report["sold"]) == report["sales_minor"] == 1432
+    assert sum(item["owed_minor"] for item in report["sold"]) == report["sales_minor"] == 1432
     assert report["left"][0] == {
         "card": second.card.hex(),
         "wristband": wristband_number(second.card),
@@ -225,13 +225,13 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
     }
 
     hours = compute_takings(night.ledger, lambda time_ms: time_ms - time_ms % 3_600_000)
-    took = {device.name: (one.sales, one.owed_minor, one.topped_up_minor) for device, one in hours.by_device()}
-    assert took == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
+    totals = {device.name: (item.sales, item.owed_minor, item.topped_up_minor) for device, item in hours.by_device()}
+    assert totals == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
     assert len({began_ms for _, began_ms in hours.hours}) == 2
     assert sum_takings(hours.hours.values()).owed_minor == report["sales_minor"]
 
 
-def test_takings_go_into_a_spreadsheet_as_text_and_amounts() -> None:
+def test_takings_go_into_a_spreadsheet_as_text_and_amounts():
     bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
     report = TakingsReport({bar.serial: bar})
     report.hours[bar.serial, 0].sold_minor = 650
@@ -241,8 +241,8 @@ def test_takings_go_into_a_spreadsheet_as_text_and_amounts() -> None:
     assert [*wristband_rows(report, euros)][1] == (wristband_number(bytes(8)), "13.50")
 
 
-def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night):
+    night.configure(ConfiguredLimits())
     beer, fries = Product(1, "Beer", "", 350, 2000), Product(2, "Fries", "", 435, 1000)
     catalogue = Catalogue((beer, fries)).encode()
     night.office.append(Kind.CATALOGUE, catalogue)
@@ -252,32 +252,32 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Nig
     def sell(*items: tuple[Product, int]) -> tuple[TapBody, CheckoutOrder]:
         order = PricedOrder(digest, items)
         tap = band.sell(bar, order.total_minor)
-        rung = CheckoutOrder(tap.tap_id, order.to_order(0))
+        checkout = CheckoutOrder(tap.tap_id, order.to_order(0))
         tender = Tender(PaymentMethod.WRISTBAND, order.total_minor, tap.tap_id)
-        bar.append(Kind.SALE, SaleBody(len(bar.entries), rung.nonce, rung.content, (tender,)).encode())
-        return tap, rung
+        bar.append(Kind.SALE, SaleBody(len(bar.entries), checkout.nonce, checkout.content, (tender,)).encode())
+        return tap, checkout
 
     sell((beer, 3))
-    tap, rung = sell((beer, 1), (fries, 2))
+    tap, checkout = sell((beer, 1), (fries, 2))
     void = band.void(bar, tap)
-    given_back = OrderPayment(PaymentMethod.WRISTBAND, -void.amount_minor, void.tap_id)
-    bar.append(Kind.SALE, plan_refund(rung, void.tap_id).with_payment(given_back).sale_body(99))
+    refund = OrderPayment(PaymentMethod.WRISTBAND, -void.amount_minor, void.tap_id)
+    bar.append(Kind.SALE, plan_refund(checkout, void.tap_id).with_payment(refund).sale_body(99))
     band.sell(bar, 200)  # an amount that was typed
     night.settle()
     sold = compute_takings(night.ledger, lambda time_ms: 0).products
-    assert {name: (one.quantity, one.gross_minor) for name, one in sold.by_name.items()} == {
+    assert {name: (item.quantity, item.gross_minor) for name, item in sold.by_name.items()} == {
         "Beer": (3, 1050),
         "Fries": (0, 0),
         OPEN_AMOUNT_LABEL: (0, 200),
     }
     assert (sold.by_rate[2000].gross_minor, sold.by_rate[2000].net_minor) == (1050, 875)
-    assert sum(one.gross_minor for one in sold.by_rate.values()) == ledger_report(night.ledger)["sales_minor"]
+    assert sum(item.gross_minor for item in sold.by_rate.values()) == ledger_report(night.ledger)["sales_minor"]
     assert [*product_rows(sold, Currency("EUR", 2))][1] == ("Beer", 3, "10.50", "8.75", "1.75")
     assert any("20 %" in line and "1.75" in line for line in product_lines(sold, Currency("EUR", 2)))
 
 
-def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night):
+    night.configure(ConfiguredLimits())
     band, bar = Wristband(night.venue, 1), night.bars[0]
     band.issue(night.tills[0], 5000)
     night.office.append(Kind.STAFF, StaffList(bytes(16), (Cashier(1, "Anna", bytes(16)),)).encode())
@@ -294,18 +294,18 @@ def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night: Night) ->
         bar.append(Kind.SALE, SaleBody(number, bytes([number]) * 16, order, tuple(tenders)).encode())
     night.settle()
     report = compute_takings(night.ledger, lambda time_ms: 0)
-    took = sum_takings(report.hours.values())
-    assert (took.owed_minor, took.sales) == (300, 2), "the bar has the rest already"
+    totals = sum_takings(report.hours.values())
+    assert (totals.owed_minor, totals.sales) == (300, 2), "the bar has the rest already"
     names = cashier_names(night.ledger)
-    said = [*payment_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
-    assert [line.split()[-3:] for line in said[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
-    assert [(line.split()[0], line.split()[-1]) for line in said[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
+    output = [*payment_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
+    assert [line.split()[-3:] for line in output[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
+    assert [(line.split()[0], line.split()[-1]) for line in output[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
 
 
-def test_reused_voucher_is_reported_unless_refunded(night: Night) -> None:
-    night.decide(ConfiguredLimits())
+def test_reused_voucher_is_reported_unless_refunded(night):
+    night.configure(ConfiguredLimits())
 
-    def pays(bar: LogWriter, number: bytes, amount_minor: int, nonce: int, about: bytes = b"") -> None:
+    def pay(bar: LogWriter, number: bytes, amount_minor: int, nonce: int, about: bytes = b"") -> None:
         order, tender = (
             Order(b"", 0, 0, 0, (open_amount_line(amount_minor),)),
             Tender(PaymentMethod.VOUCHER, amount_minor, number),
@@ -313,22 +313,22 @@ def test_reused_voucher_is_reported_unless_refunded(night: Night) -> None:
         bar.append(Kind.SALE, SaleBody(nonce, bytes([nonce]) * 16, order, (tender,), about).encode())
 
     twice, again = b"1" * 20, b"2" * 20
-    pays(night.bars[0], twice, 650, 1)
-    pays(night.bars[1], twice, 1000, 2)
-    pays(night.bars[0], again, 500, 3)
-    pays(night.bars[0], again, -500, 4, bytes([3]) * 16)
-    pays(night.bars[1], again, 500, 5)
+    pay(night.bars[0], twice, 650, 1)
+    pay(night.bars[1], twice, 1000, 2)
+    pay(night.bars[0], again, 500, 3)
+    pay(night.bars[0], again, -500, 4, bytes([3]) * 16)
+    pay(night.bars[1], again, 500, 5)
     [named] = [line for line in night.settle() if line.startswith("voucher")]
     assert named.startswith("voucher 1111-1111-1111-1111-1111 was used 2 times, and each of these sales stands")
     assert "EUR 6.50 at Bar 1, receipt 1" in named and "EUR 10.00 at Bar 2, receipt 2" in named
-    [said] = ledger_report(night.ledger)["vouchers_used_twice"]
-    assert sorted(sale["amount_minor"] for sale in said["sales"]) == [650, 1000]
+    [output] = ledger_report(night.ledger)["vouchers_used_twice"]
+    assert sorted(sale["amount_minor"] for sale in output["sales"]) == [650, 1000]
     report = compute_takings(night.ledger, lambda time_ms: 0)
     assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500
 
 
 @pytest.mark.parametrize("method", PaymentMethod)
-def test_every_payment_method_appears_in_the_takings(night: Night, method: PaymentMethod) -> None:
+def test_every_payment_method_appears_in_the_takings(night, method):
     band, bar, euro = Wristband(night.venue, 1), night.bars[0], Currency("EUR", 2)
     band.issue(night.tills[0], 5000)
     is_tap = method is PaymentMethod.WRISTBAND

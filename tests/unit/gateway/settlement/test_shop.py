@@ -19,6 +19,7 @@ from tests.factory import Venue
 from tests.stocked import Office, offered
 
 SECRETS = [b"the old one", b"the new one"]
+ORDER = "/v1/orders/1"
 BEER = {"bar": "Bar A", "product": "Beer", "number": 1}
 
 
@@ -32,15 +33,15 @@ async def shop(tmp_path: Path) -> AsyncIterator[ShopApi]:
         yield ShopApi(SettlementService(ledger, settlement.certificate, settlement), SECRETS)
 
 
-async def ask(
-    shop: ShopApi, method: str, path: str, body: object = None, shown: str = "Bearer the new one"
+async def send(
+    shop: ShopApi, method: str, path: str, body: object = None, authorization: str = "Bearer the new one"
 ) -> Response:
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
-    return await shop.handle(Request(method, path, {}, data, {"authorization": shown} if shown else {}))
+    return await shop.handle(Request(method, path, {}, data, {"authorization": authorization} if authorization else {}))
 
 
 @pytest.mark.parametrize(
-    ("shown", "status"),
+    ("authorization", "status"),
     [
         ("Bearer the new one", 200),
         ("bearer the old one", 200),
@@ -51,57 +52,49 @@ async def ask(
         ("Basic the new one", 401),
     ],
 )
-async def test_request_needs_a_valid_secret(shop: ShopApi, shown: str, status: int) -> None:
-    answer = await ask(shop, "PUT", "/v1/orders/1", BEER, shown)
-    assert answer.status == status
-    assert ("www-authenticate" in answer.headers) == (status == 401)
+async def test_request_needs_a_valid_secret(shop, authorization, status):
+    response = await send(shop, "PUT", ORDER, BEER, authorization)
+    assert response.status == status
+    assert ("www-authenticate" in response.headers) == (status == 401)
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "body", "status", "said"),
+    ("method", "path", "body", "status", "message"),
     [
         ("PUT", "/v1/orders/", BEER, 404, "an id has 1 to 64 letters"),
         ("PUT", f"/v1/orders/{'x' * 65}", BEER, 404, "an id has"),
         ("PUT", "/v1/orders/a%20b", BEER, 404, "an id has"),
-        ("POST", "/v1/orders/1", BEER, 405, "PUT, DELETE"),
-        ("PUT", "/v1/orders/1", b"[" * 4000, 400, "must be JSON like"),
-        ("PUT", "/v1/orders/1", b"\xff", 400, "must be JSON like"),
-        ("PUT", "/v1/orders/1", {**BEER, "number": 0}, 400, "must be JSON like"),
-        ("PUT", "/v1/orders/1", {**BEER, "number": True}, 400, "must be JSON like"),
-        ("PUT", "/v1/orders/1", {**BEER, "colour": "red"}, 400, "must be JSON like"),
-        (
-            "PUT",
-            "/v1/orders/1",
-            {**BEER, "product": "Wine"},
-            400,
-            "'Wine' is not on the price list. The stock is unchanged",
-        ),
-        ("PUT", "/v1/orders/1", {**BEER, "bar": "Bar Z"}, 400, "no Beer was ever delivered to a bar 'Bar Z'"),
-        ("PUT", "/v1/orders/1", {**BEER, "number": 4}, 409, "only 3 Beer were left at Bar A"),
+        ("POST", ORDER, BEER, 405, "PUT, DELETE"),
+        ("PUT", ORDER, b"[" * 4000, 400, "must be JSON like"),
+        ("PUT", ORDER, b"\xff", 400, "must be JSON like"),
+        ("PUT", ORDER, {**BEER, "number": 0}, 400, "must be JSON like"),
+        ("PUT", ORDER, {**BEER, "number": True}, 400, "must be JSON like"),
+        ("PUT", ORDER, {**BEER, "colour": "red"}, 400, "must be JSON like"),
+        ("PUT", ORDER, {**BEER, "product": "Wine"}, 400, "'Wine' is not on the price list. The stock is unchanged"),
+        ("PUT", ORDER, {**BEER, "bar": "Bar Z"}, 400, "no Beer was ever delivered to a bar 'Bar Z'"),
+        ("PUT", ORDER, {**BEER, "number": 4}, 409, "only 3 Beer were left at Bar A"),
     ],
 )
-async def test_invalid_order_is_explained_and_reserves_nothing(
-    shop: ShopApi, method: str, path: str, body: object, status: int, said: str
-) -> None:
-    answer = await ask(shop, method, path, body)
-    assert answer.status == status
-    assert said in json.loads(answer.body)["error"]
-    assert json.loads((await ask(shop, "PUT", "/v1/orders/all", {**BEER, "number": 3})).body)["taken"]
+async def test_invalid_order_is_explained_and_reserves_nothing(shop, method, path, body, status, message):
+    response = await send(shop, method, path, body)
+    assert response.status == status
+    assert message in json.loads(response.body)["error"]
+    assert json.loads((await send(shop, "PUT", "/v1/orders/all", {**BEER, "number": 3})).body)["taken"]
 
 
-async def test_same_id_for_something_else_is_an_error_and_the_order_stays(shop: ShopApi) -> None:
-    first = await ask(shop, "PUT", "/v1/orders/1", BEER)
-    assert (await ask(shop, "PUT", "/v1/orders/1", {**BEER, "number": 2})).status == 422
-    assert await ask(shop, "PUT", "/v1/orders/1", BEER) == first
+async def test_same_id_for_something_else_is_an_error_and_the_order_stays(shop):
+    first = await send(shop, "PUT", ORDER, BEER)
+    assert (await send(shop, "PUT", ORDER, {**BEER, "number": 2})).status == 422
+    assert await send(shop, "PUT", ORDER, BEER) == first
 
 
-def test_secret_is_made_once_and_has_to_be_private_and_long(tmp_path: Path) -> None:
+def test_secret_is_made_once_and_has_to_be_private_and_long(tmp_path):
     (secret,) = read_shop_secrets(tmp_path)
     path = tmp_path / SECRET_FILE
     assert read_shop_secrets(tmp_path) == [secret]
     assert path.stat().st_mode & 0o777 == 0o600
     path.write_bytes(secret + b"\n" + secret[::-1])
-    assert read_shop_secrets(tmp_path) == [secret, secret[::-1]], "two while it is changed"
+    assert read_shop_secrets(tmp_path) == [secret, secret[::-1]], "both are valid during rotation"
     path.write_bytes(secret + b"\n1234")
     with pytest.raises(BadShopSecret, match="nothing was started"):
         read_shop_secrets(tmp_path)

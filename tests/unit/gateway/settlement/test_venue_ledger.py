@@ -33,7 +33,7 @@ from tests.memory_rows import MemoryRows
 
 
 @cache
-def night() -> tuple[Venue, tuple[LogWriter, ...]]:
+def scenario() -> tuple[Venue, tuple[LogWriter, ...]]:
     """Build logs with order-sensitive cases.
 
     They include a clone and its reimbursement, a fork, a forged entry, a restored intent, an abort, a malformed entry,
@@ -47,9 +47,9 @@ def night() -> tuple[Venue, tuple[LogWriter, ...]]:
         band.issue(till, 1000)
     clone, spent_twice = bands[0].clone(), record_hash(bands[0].sealed)[:16]
     bands[0].sell(bar_a, 700)
-    theirs = clone.sell(bar_b, 800)
-    till.append(Kind.BORNE, ReimbursementBody(clone.card, spent_twice, theirs.tap_id, 300).encode())
-    taken_back = bands[1].sell(bar_a, 100)
+    clone_sale = clone.sell(bar_b, 800)
+    till.append(Kind.BORNE, ReimbursementBody(clone.card, spent_twice, clone_sale.tap_id, 300).encode())
+    reversed_ = bands[1].sell(bar_a, 100)
     bands[1].top_up(bar_b, 5000)
     bar_a.append(Kind.TAP, b"poison")
     fork = bar_a.fork()
@@ -59,7 +59,7 @@ def night() -> tuple[Venue, tuple[LogWriter, ...]]:
     seen_there_only.issue(till, 100)
     seen_there_only.sell(fork, 15)
     restarted = LogWriter(bar_a.device, number=1, known=[bar_a])
-    restarted.abort(taken_back.tap_id, taken_back.written)
+    restarted.abort(reversed_.tap_id, reversed_.written)
     forked_restart = restarted.fork(2)
     kept = bands[2].sell(bar_b, 5)
     undo = LogWriter(bar_b.device, number=1, known=[bar_b])
@@ -80,28 +80,28 @@ def night() -> tuple[Venue, tuple[LogWriter, ...]]:
     mover = LogWriter(venue.device("second till", Role.TILL))
     Wristband(venue, 5).reissue(mover, bands[3], 800)
     control = LogWriter(bar_c.device, Lane.CONTROL)
-    overdrawn, logs = one_thing_each(venue, till)
+    overdrawn, logs = add_anomalies(venue, till)
     for band in (clone, new, overdrawn):
         control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, record_hash(band.sealed), Limit.CEILING).encode())
     return venue, (till, bar_a, fork, bar_b, restarted, forked_restart, undo, undo_fork, bar_c, mover, control, *logs)
 
 
-def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWriter]]:
+def add_anomalies(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWriter]]:
     """Add wristbands with one anomaly each: a clone, a reused tap id, or a void that exceeds its sale.
 
     Return a further wristband, for an online check, which spent a top-up that was aborted but written anyway.
     """
     bar = LogWriter(venue.device("bar D", Role.READER))
     later = LogWriter(bar.device, number=1, known=[bar])
-    copied, sold_again, taken_back, overdrawn = (Wristband(venue, number) for number in range(6, 10))
-    for band in (copied, sold_again, taken_back, overdrawn):
+    copied, sold_again, reversed_, overdrawn = (Wristband(venue, number) for number in range(6, 10))
+    for band in (copied, sold_again, reversed_, overdrawn):
         band.issue(till, 100)
     copy = copied.clone()
     copied.sell(bar, 10)
     copy.sell(later, 20)
     sale = sold_again.sell(bar, 30)
     sold_again.tap(later, Operation.SALE, 35, tap_id=sale.tap_id)
-    taken_back.void(later, taken_back.sell(bar, 40), 41)
+    reversed_.void(later, reversed_.sell(bar, 40), 41)
     other_till = LogWriter(venue.device("third till", Role.TILL))
     never_paid = overdrawn.propose(other_till.device, Operation.TOP_UP, 50)
     other_till.abort(never_paid.tap_id, never_paid.written)
@@ -110,9 +110,9 @@ def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWr
     return overdrawn, [bar, later, other_till]
 
 
-def pieces() -> list[OfferedBatch]:
+def chunks() -> list[OfferedBatch]:
     """Split every log after each valid signature, so that each chunk can be uploaded alone."""
-    _, logs = night()
+    _, logs = scenario()
     found = []
     for log in logs:
         start = 0
@@ -124,22 +124,22 @@ def pieces() -> list[OfferedBatch]:
     return found
 
 
-def books_in_sqlite(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
+def state_in_sqlite(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
     with (
         tempfile.TemporaryDirectory() as directory,
-        closing(SqliteLedger(Path(directory) / "settlement.db", night()[0].root)) as ledger,
+        closing(SqliteLedger(Path(directory) / "settlement.db", scenario()[0].root)) as ledger,
     ):
-        return books_after(batches, verify_after, lambda: ledger)
+        return state_after(batches, verify_after, lambda: ledger)
 
 
-def books_in_memory(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
+def state_in_memory(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
     """Restart the ledger before each upload, to show that its rows contain all its state."""
-    rows, root = MemoryRows(), night()[0].root
+    rows, root = MemoryRows(), scenario()[0].root
     VenueLedger(rows, root).book_anew()
-    return books_after(batches, verify_after, lambda: VenueLedger(rows, root))
+    return state_after(batches, verify_after, lambda: VenueLedger(rows, root))
 
 
-def books_after(
+def state_after(
     batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int], opened: Callable[[], VenueLedger]
 ) -> dict[str, object]:
     """Return the ledger's state after these uploads, with resends as needed and interleaved verification."""
@@ -149,7 +149,7 @@ def books_after(
         if number in verify_after:
             verify(store)
     store = opened()
-    for run in pieces():
+    for run in chunks():
         store.accept([run])
     verify(store)
     report = ledger_report(store)
@@ -171,19 +171,17 @@ def expected() -> dict[str, object]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("gateway.settlement.ledger.is_independent", lambda *_: False)
         patch.setattr(WristbandPostings, "is_plain", False)
-        return books_in_sqlite([], frozenset())
+        return state_in_sqlite([], frozenset())
 
 
-def test_scenario_contains_order_sensitive_cases() -> None:
-    books = expected()
-    assert books["balanced"]
-    assert [books[name] != [] for name in ("conflicts", "contested", "set_aside")] == [True] * 3
-    accounts = books["accounts"]
-    assert isinstance(accounts, dict)
-    assert accounts["moved"] == 0, "nothing stays on its way"
+def test_scenario_contains_order_sensitive_cases():
+    state = expected()
+    assert state["balanced"]
+    assert [state[name] != [] for name in ("conflicts", "contested", "set_aside")] == [True] * 3
+    accounts = state["accounts"]
+    assert accounts["moved"] == 0, "every transfer is complete"
     assert {name for name, amount in accounts.items() if amount == 0} == {"moved"}
-    answers = books["answers"]
-    assert isinstance(answers, dict)
+    answers = state["answers"]
     assert {one.verdict for one in answers.values()} == {CheckVerdict.HELD, CheckVerdict.OVERDRAWN}
 
 
@@ -191,8 +189,8 @@ def test_scenario_contains_order_sensitive_cases() -> None:
 @settings(max_examples=40)
 @given(st.data())
 @pytest.mark.full
-def test_any_order_partition_and_repetition_gives_the_same_ledger(data: st.DataObject) -> None:
-    runs = pieces()
+def test_any_order_partition_and_repetition_gives_the_same_ledger(data):
+    runs = chunks()
     order = data.draw(st.lists(st.sampled_from(range(len(runs))), max_size=len(runs)))
     # Each log from its beginning, or nearly everything would have to wait for what comes before it.
     of_log = [[n for n, run in enumerate(runs) if run.log_id == log] for log in sorted({run.log_id for run in runs})]
@@ -202,5 +200,5 @@ def test_any_order_partition_and_repetition_gives_the_same_ledger(data: st.DataO
     bounds = [0, *cuts, len(order)]
     batches = [[runs[n] for n in order[a:b]] for a, b in pairwise(bounds)]
     verify_after = data.draw(st.frozensets(st.integers(0, len(batches) - 1), max_size=3))
-    assert books_in_sqlite(batches, verify_after) == expected()
-    assert books_in_memory(batches, verify_after) == expected()
+    assert state_in_sqlite(batches, verify_after) == expected()
+    assert state_in_memory(batches, verify_after) == expected()

@@ -15,7 +15,7 @@ from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, Payment
 from reader.bank_cards.terminal import TerminalOutcome, TerminalResponse, send_request
 
 EUR = currency_of("EUR")
-ASKED = PaymentRequest(650, "978").fields()
+REQUEST = PaymentRequest(650, "978").fields()
 PAID = {
     "CZ": "0300",
     "AE": "10",
@@ -30,32 +30,32 @@ PAID = {
 RED_BUTTON = {"CZ": "0300", "AE": "01", "AF": "11", "CB": "000000000000"}
 
 
-def read(*pieces: bytes) -> MessageReader:
+def read(*chunks: bytes) -> MessageReader:
     reader = MessageReader()
-    for piece in pieces:
-        reader.feed(piece)
+    for chunk in chunks:
+        reader.feed(chunk)
     return reader
 
 
-async def answer_to(*pieces: bytes, hangs_up: bool = True) -> TerminalResponse:
+async def exchange(*chunks: bytes, hangs_up: bool = True) -> TerminalResponse:
     """Send a request to a fake terminal with a canned response, and return the result."""
     till, terminal = trio.testing.memory_stream_pair()
-    for piece in pieces:
-        await terminal.send_all(piece)
+    for chunk in chunks:
+        await terminal.send_all(chunk)
     if hangs_up:
         await terminal.send_eof()
-    return await send_request(till, ASKED, EUR)
+    return await send_request(till, REQUEST, EUR)
 
 
 async def outcome_of(fields: Mapping[str, str]) -> TerminalOutcome:
-    return (await answer_to(encode_message(fields))).outcome
+    return (await exchange(encode_message(fields))).outcome
 
 
-def test_request_for_six_euros_fifty_is_the_documented_one() -> None:
-    assert encode_message(ASKED) == b"CZ0040300CJ012012345678901CA00201CE003978BF0010CD0010CB003650"
+def test_request_for_six_euros_fifty_is_the_documented_one():
+    assert encode_message(REQUEST) == b"CZ0040300CJ012012345678901CA00201CE003978BF0010CD0010CB003650"
 
 
-def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
+def test_smallest_amount_has_the_two_digits_that_a_terminal_needs():
     assert encode_message(PaymentRequest(5, "978", till=7, is_refund=True).fields()).endswith(
         b"CA00207CE003978BF0010CD0011CB00205"
     )
@@ -64,18 +64,18 @@ def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
 @pytest.mark.parametrize(
     "request_", [PaymentRequest(0, "978"), PaymentRequest(-650, "978"), PaymentRequest(2**31, "978")]
 )
-def test_out_of_range_amount_is_a_local_error(request_: PaymentRequest) -> None:
+def test_out_of_range_amount_is_a_local_error(request_):
     with pytest.raises(LocalError, match="accepts amounts from"):
         request_.fields()
 
 
 @pytest.mark.parametrize("till", [0, 100])
-def test_till_needs_a_number_of_two_digits(till: int) -> None:
+def test_till_needs_a_number_of_two_digits(till):
     with pytest.raises(LocalError, match="from 1 to 99"):
         PaymentRequest(650, "978", till).fields()
 
 
-def test_parsing_is_independent_of_chunk_boundaries() -> None:
+def test_parsing_is_independent_of_chunk_boundaries():
     data = encode_message(PAID)
     assert all(read(data[:cut], data[cut:]).fields == PAID for cut in range(len(data)))
     assert read(*(data[at : at + 1] for at in range(len(data)))).fields == PAID
@@ -95,22 +95,22 @@ def test_parsing_is_independent_of_chunk_boundaries() -> None:
         (b"CZ0040300AA9991234", None),
     ],
 )
-async def test_broken_answer_is_named_and_leaves_the_payment_unknown(data: bytes, cause: str | None) -> None:
+async def test_broken_answer_is_named_and_leaves_the_payment_unknown(data, cause):
     if cause is None:
         assert not read(data).may_be_complete
     else:
         with pytest.raises(BadCaisseMessage, match=cause):
             read(data)
-    assert (await answer_to(data)).outcome is TerminalOutcome.UNKNOWN
+    assert (await exchange(data)).outcome is TerminalOutcome.UNKNOWN
 
 
-def test_error_never_shows_a_card_number() -> None:
+def test_error_never_shows_a_card_number():
     with pytest.raises(BadCaisseMessage) as broken:
         read(b"CZ0040300AA0174970101234567890\x00")
     assert "4970" not in str(broken.value)
 
 
-def test_answer_longer_than_any_real_one_is_refused() -> None:
+def test_oversized_response_is_rejected():
     endless = encode_message(PAID | {f"{number:02d}": "0" * 100 for number in range(100)})
     assert read(endless[:CARD_TERMINAL_MESSAGE_BYTES_MAX]).fields
     with pytest.raises(BadCaisseMessage, match="longer than 4096 bytes"):
@@ -118,7 +118,7 @@ def test_answer_longer_than_any_real_one_is_refused() -> None:
 
 
 @pytest.mark.parametrize("pause_s", [0, 10])
-async def test_endless_response_is_aborted(pause_s: float, autojump_clock: trio.testing.MockClock) -> None:
+async def test_endless_response_is_aborted(pause_s, autojump_clock):
     till, terminal = trio.testing.memory_stream_pair()
 
     async def send_for_ever() -> None:
@@ -129,57 +129,57 @@ async def test_endless_response_is_aborted(pause_s: float, autojump_clock: trio.
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(send_for_ever)
-        assert (await send_request(till, ASKED, EUR)).outcome is TerminalOutcome.UNKNOWN
+        assert (await send_request(till, REQUEST, EUR)).outcome is TerminalOutcome.UNKNOWN
         nursery.cancel_scope.cancel()
 
 
-async def test_truncated_approval_is_never_a_decline() -> None:
+async def test_truncated_approval_is_never_a_decline():
     """A response counts as paid only once all echoed fields have arrived."""
     data = encode_message(PAID)
     enough = data.index(b"AA016")
     for cut in range(len(data)):
-        outcome = (await answer_to(data[:cut])).outcome
+        outcome = (await exchange(data[:cut])).outcome
         assert outcome is TerminalOutcome.UNKNOWN or (cut >= enough and outcome is TerminalOutcome.PAID)
 
 
-async def test_truncated_decline_is_never_an_approval() -> None:
+async def test_truncated_decline_is_never_an_approval():
     data = encode_message(RED_BUTTON)
     for cut in range(len(data)):
-        assert (await answer_to(data[:cut])).outcome is not TerminalOutcome.PAID
+        assert (await exchange(data[:cut])).outcome is not TerminalOutcome.PAID
 
 
-async def test_terminal_that_keeps_the_connection_open_is_understood(autojump_clock: trio.testing.MockClock) -> None:
-    assert (await answer_to(encode_message(PAID), hangs_up=False)).outcome is TerminalOutcome.PAID
+async def test_terminal_that_keeps_the_connection_open_is_understood(autojump_clock):
+    assert (await exchange(encode_message(PAID), hangs_up=False)).outcome is TerminalOutcome.PAID
 
 
-async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_clock: trio.testing.MockClock) -> None:
+async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_clock):
     till, terminal = trio.testing.memory_stream_pair()
     data = encode_message(PAID)
 
     async def answer() -> None:
-        for piece in (data[:9], data[9:16], data[16:]):
-            await terminal.send_all(piece)
+        for chunk in (data[:9], data[9:16], data[16:]):
+            await terminal.send_all(chunk)
             await trio.sleep(CARD_TERMINAL_PAUSE_S / 2)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(answer)
-        assert (await send_request(till, ASKED, EUR)).outcome is TerminalOutcome.PAID
+        assert (await send_request(till, REQUEST, EUR)).outcome is TerminalOutcome.PAID
 
 
-async def test_terminal_that_says_nothing_is_given_three_minutes(autojump_clock: trio.testing.MockClock) -> None:
-    answer = await answer_to(hangs_up=False)
+async def test_silent_terminal_times_out_after_three_minutes(autojump_clock):
+    answer = await exchange(hangs_up=False)
     assert answer == TerminalResponse(
         TerminalOutcome.UNKNOWN, reason="the card terminal has not answered for 180 s: what does the terminal show?"
     )
     assert trio.current_time() >= CARD_TERMINAL_ANSWER_S_MAX
 
 
-async def test_payment_keeps_the_masked_card_and_the_authorisation() -> None:
-    assert await answer_to(encode_message(PAID)) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
+async def test_payment_keeps_the_masked_card_and_the_authorisation():
+    assert await exchange(encode_message(PAID)) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
 
 
 @pytest.mark.parametrize(
-    ("said", "kept"),
+    ("changes", "stored"),
     [
         ({"AA": "4970101234567890"}, b"************7890 123456"),
         ({"AA": "497010######7890   "}, b"************7890 123456"),
@@ -188,12 +188,12 @@ async def test_payment_keeps_the_masked_card_and_the_authorisation() -> None:
         ({"AA": "4" * 400, "AC": "4" * 400}, b"*" * 15 + b"4444 "),
     ],
 )
-async def test_whole_card_number_is_never_kept(said: dict[str, str], kept: bytes) -> None:
-    assert (await answer_to(encode_message(PAID | said))).reference == kept
+async def test_whole_card_number_is_never_kept(changes, stored):
+    assert (await exchange(encode_message(PAID | changes))).reference == stored
 
 
 @pytest.mark.parametrize(
-    "said",
+    "changes",
     [
         {"CB": "700"},
         {"CB": "0"},
@@ -208,20 +208,20 @@ async def test_whole_card_number_is_never_kept(said: dict[str, str], kept: bytes
         {"AE": "01", "AF": "04", "CB": "700"},
     ],
 )
-async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(said: dict[str, str]) -> None:
-    assert await outcome_of(PAID | said) is TerminalOutcome.UNKNOWN
+async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(changes):
+    assert await outcome_of(PAID | changes) is TerminalOutcome.UNKNOWN
 
 
 @pytest.mark.parametrize("missing", ["AE", "CA", "CB", "CD", "CE"])
-async def test_answer_that_leaves_out_what_was_taken_leaves_the_payment_unknown(missing: str) -> None:
+async def test_response_without_an_echoed_field_leaves_the_payment_unknown(missing):
     assert await outcome_of({tag: value for tag, value in PAID.items() if tag != missing}) is TerminalOutcome.UNKNOWN
 
 
-async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount() -> None:
-    assert await answer_to(encode_message(RED_BUTTON)) == TerminalResponse(
+async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount():
+    assert await exchange(encode_message(RED_BUTTON)) == TerminalResponse(
         TerminalOutcome.DECLINED, reason="staff gave it up at the terminal"
     )
 
 
-async def test_decline_with_unknown_reason_code_is_a_decline() -> None:
+async def test_decline_with_unknown_reason_code_is_a_decline():
     assert await outcome_of(RED_BUTTON | {"AF": "57"}) is TerminalOutcome.DECLINED

@@ -14,20 +14,20 @@ from reader.tap.events import CardCharged, CardNotCharged, RequestCardPayment
 
 
 class _Slow:
-    """A terminal at which the guest looks for the card."""
+    """A terminal that responds only once `done` is set."""
 
     def __init__(self) -> None:
-        self.asked: list[int] = []
+        self.amounts: list[int] = []
         self.done = trio.Event()
 
     async def charge(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
-        self.asked.append(amount_minor)
+        self.amounts.append(amount_minor)
         await self.done.wait()
         return TerminalResponse(TerminalOutcome.PAID, b"1")
 
 
-async def test_request_that_comes_while_the_terminal_is_busy_charges_nothing(autojump_clock: object) -> None:
-    send, said = trio.open_memory_channel[Command](8)
+async def test_request_that_comes_while_the_terminal_is_busy_charges_nothing(autojump_clock):
+    send, results = trio.open_memory_channel[Command](8)
     worker, terminal = CardTerminalWorker(Endpoint("127.0.0.1", 1), lambda: Currency("EUR", 2), send), _Slow()
     worker._terminal = terminal  # type: ignore[assignment]
     async with trio.open_nursery() as nursery:
@@ -35,11 +35,11 @@ async def test_request_that_comes_while_the_terminal_is_busy_charges_nothing(aut
         for request in (1, 2, 3, 4):
             worker.submit(RequestCardPayment(100 * request, request))
             await trio.testing.wait_all_tasks_blocked()
-        assert [await said.receive() for _ in range(3)] == [
+        assert [await results.receive() for _ in range(3)] == [
             BankCardResult(CardNotCharged(STILL_BUSY), request) for request in (2, 3, 4)
         ]
         terminal.done.set()
-        assert await said.receive() == BankCardResult(CardCharged(b"1"), 1) and terminal.asked == [100]
+        assert await results.receive() == BankCardResult(CardCharged(b"1"), 1) and terminal.amounts == [100]
         worker.submit(RequestCardPayment(500, 5))
-        assert await said.receive() == BankCardResult(CardCharged(b"1"), 5)
+        assert await results.receive() == BankCardResult(CardCharged(b"1"), 5)
         nursery.cancel_scope.cancel()

@@ -35,15 +35,15 @@ FIRST_BAUD = 115_200
 @pytest.fixture
 def board(monkeypatch: pytest.MonkeyPatch) -> SerialBoard:
     """A simulated PN532 on the only serial port, which supports every baud rate."""
-    made = SerialBoard()
-    monkeypatch.setattr("serial.Serial", made.opened)
+    board = SerialBoard()
+    monkeypatch.setattr("serial.Serial", board.opened)
     monkeypatch.setattr("nfc.clf.pn532.os.system", lambda command: 0)
-    monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([made.port], path.split(":")[-1], False))
-    return made
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([board.port], path.split(":")[-1], False))
+    return board
 
 
 @pytest.mark.parametrize("left_at", SPEEDS[4:8])
-def test_board_left_at_any_baud_rate_is_found_and_reset_on_close(board: SerialBoard, left_at: int) -> None:
+def test_board_left_at_any_baud_rate_is_found_and_reset_on_close(board, left_at):
     board.speed = left_at
     with closing(open_radio(PATH)) as radio:
         assert radio.poll() is None
@@ -51,9 +51,7 @@ def test_board_left_at_any_baud_rate_is_found_and_reset_on_close(board: SerialBo
     assert (board.speed, board.is_open) == (FIRST_BAUD, False)
 
 
-def test_failed_start_releases_the_nfc_reader(
-    board: SerialBoard, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_failed_start_releases_the_nfc_reader(board, monkeypatch, tmp_path):
     """The service manager retries a failed start, for example at boot, and the reader must be free then."""
     speeds = []
 
@@ -66,30 +64,28 @@ def test_failed_start_releases_the_nfc_reader(
     monkeypatch.setattr(
         "reader.program.run.run_program", lambda options, body, prepare, output: trio.run(prepare, None, None)
     )
-    done = CliRunner().invoke(cli.reader, ["run", "--dir", str(tmp_path), "--device", PATH])
-    assert "not there yet" in done.output and speeds == [SPEEDS[7]]
+    result = CliRunner().invoke(cli.reader, ["run", "--dir", str(tmp_path), "--device", PATH])
+    assert "not there yet" in result.output and speeds == [SPEEDS[7]]
     assert (board.speed, board.is_open) == (FIRST_BAUD, False)
 
 
 @pytest.mark.parametrize("command", ["run", "warm"])
-def test_device_directory_is_checked_before_the_nfc_reader_is_opened(
-    board: SerialBoard, tmp_path: Path, command: str
-) -> None:
+def test_device_directory_is_checked_before_the_nfc_reader_is_opened(board, tmp_path, command):
     """A duplicate process must fail on the directory lock without disturbing the running one's NFC reader."""
-    done = CliRunner().invoke(cli.reader, [command, "--dir", str(tmp_path / "nope"), "--device", PATH])
-    assert done.exit_code == 2 and str(tmp_path / "nope") in done.output
+    result = CliRunner().invoke(cli.reader, [command, "--dir", str(tmp_path / "nope"), "--device", PATH])
+    assert result.exit_code == 2 and str(tmp_path / "nope") in result.output
     assert not board.is_open
 
 
-def test_unreadable_directory_error_names_its_owner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_directory_error_names_its_owner(tmp_path, monkeypatch):
     """A device that joined as root and runs as the user tapmesh."""
     monkeypatch.setattr(os, "access", lambda path, mode: False)
-    done = CliRunner().invoke(cli.reader, ["warm", "--dir", str(tmp_path)])
-    said = " ".join(done.output.split())
-    assert done.exit_code == 2 and f"belongs to {tmp_path.owner()}" in said and f" {tmp_path}'. Nothing" in said
+    result = CliRunner().invoke(cli.reader, ["warm", "--dir", str(tmp_path)])
+    output = " ".join(result.output.split())
+    assert result.exit_code == 2 and f"belongs to {tmp_path.owner()}" in output and f" {tmp_path}'. Nothing" in output
 
 
-def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_serial_line_is_open_for_one_program_only(monkeypatch):
     """A second open must not change the baud rate, which all users of the port share."""
     _, other_end = pty.openpty()
     port = os.ttyname(other_end)
@@ -109,7 +105,7 @@ def error_message(path: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("number", "usb", "line"),
+    ("code", "usb", "serial"),
     [
         (errno.EACCES, r"denied.* 'sudo sh .*packaging/install'", r"denied.* /dev/ttyUSB0.*'sudo sh "),
         (errno.EBUSY, r"another program: run 'sudo sh .*'systemctl stop pcscd", r"'fuser -v /dev/ttyUSB0'"),
@@ -118,30 +114,28 @@ def error_message(path: str) -> str:
         (errno.EIO, r"plug it in", r"reconnect it"),
     ],
 )
-def test_each_failure_has_its_own_message_and_fix(
-    monkeypatch: pytest.MonkeyPatch, number: int, usb: str, line: str
-) -> None:
+def test_each_failure_has_its_own_message_and_fix(monkeypatch, code, usb, serial):
     """nfcpy says why only where one device was asked for by its number on the bus; 'usb' finds nothing then."""
 
     def connect(path: str) -> None:
         if path == "usb:001:004":
-            raise OSError(number, os.strerror(number))
+            raise OSError(code, os.strerror(code))
 
     monkeypatch.setattr(nfc.clf.device, "connect", connect)
     monkeypatch.setattr(nfc.clf.transport.USB, "find", lambda path: [(1, 1, 1, 3), (0x054C, 0x06C1, 1, 4)])
     assert re.search(usb, error_message("usb"))
-    monkeypatch.setattr(nfc.clf.transport.TTY, "find", Mock(side_effect=OSError(number, os.strerror(number))))
-    assert re.search(line, error_message(PATH))
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", Mock(side_effect=OSError(code, os.strerror(code))))
+    assert re.search(serial, error_message(PATH))
 
 
-def test_invalid_path_error_suggests_a_valid_path(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_path_error_suggests_a_valid_path(monkeypatch):
     assert "use 'usb', or 'tty:USB0:pn532'" in error_message("/dev/ttyUSB0")
     assert "/dev/ttyNOSUCH9 does not exist" in error_message("tty:NOSUCH9:pn532")
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: (["/dev/ttyUSB0"], "pn53", False))
     assert "unknown serial NFC driver" in error_message("tty:USB0:pn53")
 
 
-def test_each_usb_reader_that_can_be_ordered_gets_its_rule_and_every_file_is_installed() -> None:
+def test_documented_usb_readers_have_udev_rules_that_are_installed():
     tree = Path(__file__).parents[4]
     offered = re.findall(r"`usb:(\w{4}):(\w{4})`", (tree / "docs" / "CHIPS.md").read_text(encoding="utf-8"))
     rules = (tree / "packaging" / "nfc" / "60-tapmesh-nfc.rules").read_text(encoding="utf-8")
@@ -153,7 +147,7 @@ def test_each_usb_reader_that_can_be_ordered_gets_its_rule_and_every_file_is_ins
         assert f" nfc/{file.name}\n" in script
 
 
-def test_wristband_that_is_pulled_away_leaves_a_serial_reader_as_it_was(board: SerialBoard) -> None:
+def test_serial_reader_keeps_working_after_a_wristband_is_removed(board):
     band = Memory(blank_image(b"serial 1", Chip.NTAG424))
     with closing(open_radio(PATH)) as radio:
         board.board.chip = band.on_antenna()

@@ -38,12 +38,12 @@ class Memory:
         return OnAntenna(self.image.uid, *self._kind())
 
     def _kind(self) -> tuple[int, Callable[[bytes], bytes | None]]:
-        chip, ask = self.image.chip, activate_chip(self.image)
+        chip, execute = self.image.chip, activate_chip(self.image)
 
         def answer(command: bytes) -> bytes:
-            said = ask(command, self.image.memory)
-            self.image = self.image.programmed(said.offset, said.program)
-            return said.data
+            response = execute(command, self.image.memory)
+            self.image = self.image.programmed(response.offset, response.program)
+            return response.data
 
         if chip in LAYOUTS:
             return 0x00, answer
@@ -68,7 +68,7 @@ def find(radio: Radio) -> ChipProfile:
 
 
 @pytest.mark.parametrize("kind", Chip)
-def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind: Chip) -> None:
+def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind):
     transport = Transport()
     radio = Radio(frontend(transport))
     assert radio.poll() is None
@@ -86,7 +86,7 @@ def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind: 
 
 
 @pytest.mark.parametrize("kind", Chip)
-def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind: Chip) -> None:
+def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind):
     transport = Transport()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
     chip = find(Radio(frontend(transport)))
@@ -98,7 +98,7 @@ def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind: Chi
 
 
 @pytest.mark.parametrize("kind", Chip)
-def test_wristband_that_is_taken_away_and_a_device_that_is_unplugged_are_told_apart(kind: Chip) -> None:
+def test_removed_wristband_and_unplugged_reader_raise_different_errors(kind):
     transport = Transport()
     radio = Radio(frontend(transport))
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
@@ -124,7 +124,7 @@ class Reporting(Transport):
             super().write(frame)
 
 
-def test_device_that_reports_an_error_is_asked_again_before_it_counts_as_gone() -> None:
+def test_reader_error_is_retried_three_times():
     transport = Reporting()
     transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG213)).on_antenna()
     radio = Radio(frontend(transport))
@@ -148,7 +148,7 @@ class Slow(Transport):
         return super().read(timeout)
 
 
-def test_answer_that_comes_late_is_not_taken_for_that_of_the_next_command() -> None:
+def test_late_response_is_not_attributed_to_the_next_command():
     transport = Slow()
     band = Memory(blank_image(b"serial 1", Chip.NTAG213))
     transport.chip = band.on_antenna()
@@ -178,7 +178,7 @@ class TimeoutSpy(Transport):
 
 
 @pytest.mark.parametrize("kind", Chip)
-def test_host_waits_longer_for_a_chip_than_the_device_does(kind: Chip) -> None:
+def test_host_waits_longer_for_a_chip_than_the_device_does(kind):
     """An ACR122U cannot abort a command, so a late response would be attributed to the next command."""
     transport = TimeoutSpy()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
@@ -188,7 +188,7 @@ def test_host_waits_longer_for_a_chip_than_the_device_does(kind: Chip) -> None:
         assert transport.host_ms >= transport.device_ms + 99
 
 
-def test_answer_that_was_damaged_on_air_is_asked_for_once_more() -> None:
+def test_corrupt_response_is_retried_once():
     transport = Transport()
     transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG215)).on_antenna()
     chip = find(Radio(frontend(transport)))
@@ -208,7 +208,7 @@ def test_answer_that_was_damaged_on_air_is_asked_for_once_more() -> None:
 @pytest.mark.parametrize(
     ("uid", "known"), [("08112233", ""), ("80112233", "80112233"), ("08112233445566", "08112233445566")]
 )
-def test_random_uid_is_ignored(uid: str, known: str) -> None:
+def test_random_uid_is_ignored(uid, known):
     """A 4-byte uid that starts with 08 is random and would give a new wristband id on every tap."""
     transport = Transport()
     band = Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna()
@@ -219,18 +219,18 @@ def test_random_uid_is_ignored(uid: str, known: str) -> None:
     assert radio.activate(found).select() == ChipIdentity(bytes.fromhex(known), b"serial 1")
 
 
-def test_select_includes_le_so_that_the_applet_returns_its_serial() -> None:
+def test_select_includes_le_so_that_the_applet_returns_its_serial():
     """ISO/IEC 7816-3: a command without Le has no data in its answer."""
     applet, memory = Applet(b"serial 1"), bytes(FILE_BYTES)
 
     def by_the_standard(command: bytes) -> bytes:
-        said = applet.answer(command, memory).data
-        return said if len(command) > 5 + command[4] or command[1] == INS_READ_BINARY else said[-2:]
+        response = applet.answer(command, memory).data
+        return response if len(command) > 5 + command[4] or command[1] == INS_READ_BINARY else response[-2:]
 
     assert IsoDepChip(b"uid", by_the_standard).select().serial == b"serial 1"
 
 
-def test_unsupported_cards_are_rejected_with_a_reason() -> None:
+def test_unsupported_cards_are_rejected_with_a_reason():
     transport = Transport()
     radio = Radio(frontend(transport))
     transport.chip = OnAntenna(b"\x01\x02\x03\x04", 0x08, lambda command: NAK)

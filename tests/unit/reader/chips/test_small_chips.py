@@ -26,21 +26,7 @@ from mesh.entries.wristband_record import (
     key_id,
 )
 from mesh.limits import ALLOWANCE_TAPS_MAX
-from reader.card import (
-    AllowanceUsedUp,
-    BalanceTooHigh,
-    BlankWristband,
-    CardWornOut,
-    InconsistentWristband,
-    SlotState,
-    UnreadableWristband,
-    ValidWristband,
-    check_capacity,
-    next_record,
-    open_slot,
-    read_card,
-    seal,
-)
+from reader import card
 from reader.tap.events import TapNotice
 from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
@@ -55,7 +41,7 @@ PAGE_BYTES = 4
 
 def after(current: WristbandRecord | None, amount: int) -> WristbandRecord:
     operation = Operation.TOP_UP if amount > 0 else Operation.SALE
-    return next_record(
+    return card.next_record(
         current,
         operation,
         abs(amount),
@@ -67,17 +53,17 @@ def after(current: WristbandRecord | None, amount: int) -> WristbandRecord:
     )
 
 
-def nobody(key: bytes) -> list[bytes]:
+def no_keys(key: bytes) -> list[bytes]:
     return []
 
 
 def on_chip(record: WristbandRecord) -> bytes:
-    return pack(seal(record, BAR, MAC_KEY))
+    return pack(card.seal(record, BAR, MAC_KEY))
 
 
-def shown(*slots: bytes) -> object:
+def read(*slots: bytes) -> object:
     first, second = (expand(slot, CARD, EVENT) for slot in slots)
-    return read_card((first, second), nobody, MAC_KEY)
+    return card.read_card((first, second), no_keys, MAC_KEY)
 
 
 FIRST = after(None, 2000)
@@ -102,45 +88,47 @@ records = st.builds(
 
 
 @given(records)
-def test_record_that_fits_comes_back_from_the_chip_as_it_was(record: WristbandRecord) -> None:
-    sealed = seal(record, BAR, MAC_KEY)
+def test_record_round_trips(record):
+    sealed = card.seal(record, BAR, MAC_KEY)
     slot = pack(sealed)
     assert len(slot) == 24 and expand(slot, CARD, EVENT) == sealed
     assert decode_record(sealed[:RECORD_BYTES]) == record
-    assert open_slot(sealed, nobody, MAC_KEY).state is SlotState.VALID
-    check_capacity(record, EUR)
+    assert card.open_slot(sealed, no_keys, MAC_KEY).state is card.SlotState.VALID
+    card.check_capacity(record, EUR)
 
 
 @given(st.binary(max_size=40) | st.binary(min_size=24, max_size=24).map(lambda data: bytes([0x80]) + data[1:]))
-def test_hostile_bytes_on_a_chip_never_raise_and_are_kept_apart(slot: bytes) -> None:
+def test_arbitrary_slot_bytes_never_raise(slot):
     sealed = expand(slot, CARD, EVENT)
     assert len(sealed) == MAC_RECORD_BYTES
     if len(slot) == PACKED_SLOT_BYTES and slot[0] >> 6 == 0b10:
         assert pack(sealed) == slot
-    read_card((sealed, sealed), nobody, MAC_KEY)
-    read_card((sealed, expand(on_chip(FIRST), CARD, EVENT)), nobody, MAC_KEY)
+    card.read_card((sealed, sealed), no_keys, MAC_KEY)
+    card.read_card((sealed, expand(on_chip(FIRST), CARD, EVENT)), no_keys, MAC_KEY)
 
 
 @given(st.binary(min_size=23, max_size=23))
-def test_no_bytes_make_a_valid_slot_without_the_key(rest: bytes) -> None:
-    assert open_slot(expand(b"\x80" + rest, CARD, EVENT), nobody, MAC_KEY).state is not SlotState.VALID
+def test_no_bytes_make_a_valid_slot_without_the_key(rest):
+    assert card.open_slot(expand(b"\x80" + rest, CARD, EVENT), no_keys, MAC_KEY).state is not card.SlotState.VALID
 
 
 @given(st.integers(0, PACKED_SLOT_BYTES * 8 - 1))
-def test_one_flipped_bit_breaks_a_mac(bit: int) -> None:
+def test_one_flipped_bit_breaks_a_mac(bit):
     slot = bytearray(on_chip(SECOND))
     slot[bit // 8] ^= 1 << bit % 8
-    assert open_slot(expand(bytes(slot), CARD, EVENT), nobody, MAC_KEY).state is SlotState.BROKEN
+    assert card.open_slot(expand(bytes(slot), CARD, EVENT), no_keys, MAC_KEY).state is card.SlotState.BROKEN
 
 
-def test_mac_is_bound_to_chip_event_and_key() -> None:
+def test_mac_is_bound_to_chip_event_and_key():
     slot = on_chip(SECOND)
-    for card, event, key in ((b"x" * 8, EVENT, MAC_KEY), (CARD, b"x" * 4, MAC_KEY), (CARD, EVENT, b"x" * 16)):
-        assert open_slot(expand(slot, card, event), nobody, key).state is SlotState.BROKEN
-    assert open_slot(expand(slot, CARD, EVENT), nobody).state is SlotState.UNKNOWN_WRITER, "nothing is judged unseen"
+    for card_id, event, key in ((b"x" * 8, EVENT, MAC_KEY), (CARD, b"x" * 4, MAC_KEY), (CARD, EVENT, b"x" * 16)):
+        assert card.open_slot(expand(slot, card_id, event), no_keys, key).state is card.SlotState.BROKEN
+    assert card.open_slot(expand(slot, CARD, EVENT), no_keys).state is card.SlotState.UNKNOWN_WRITER, (
+        "the key is missing"
+    )
 
 
-def test_password_differs_per_wristband() -> None:
+def test_password_differs_per_wristband():
     secret, answer = derive_chip_password(MAC_KEY, CARD)
     assert (len(secret), len(answer)) == (4, 2)
     assert derive_chip_password(MAC_KEY, b"x" * 8)[0] != secret != derive_chip_password(b"x" * 16, CARD)[0]
@@ -149,13 +137,13 @@ def test_password_differs_per_wristband() -> None:
 # -- The two slots -----------------------------------------------------------------------------------------------------
 
 
-def test_the_newer_of_parent_and_child_is_the_card_whichever_slot_holds_it() -> None:
-    sealed = seal(SECOND, BAR, MAC_KEY)
-    assert shown(on_chip(FIRST), on_chip(SECOND)) == ValidWristband(SECOND, sealed, idle=0, previous=FIRST)
-    assert shown(on_chip(SECOND), on_chip(FIRST)) == ValidWristband(SECOND, sealed, idle=1, previous=FIRST)
-    assert shown(EMPTY, EMPTY) == BlankWristband(0, version=PACKED_VERSION)
-    assert shown(on_chip(FIRST), on_chip(THIRD)) == InconsistentWristband((FIRST, THIRD))
-    assert shown(b"\xd1" * 24, b"\xd1" * 24) == UnreadableWristband(None, PACKED_VERSION)
+def test_child_record_is_current_in_either_slot():
+    sealed = card.seal(SECOND, BAR, MAC_KEY)
+    assert read(on_chip(FIRST), on_chip(SECOND)) == card.ValidWristband(SECOND, sealed, idle=0, previous=FIRST)
+    assert read(on_chip(SECOND), on_chip(FIRST)) == card.ValidWristband(SECOND, sealed, idle=1, previous=FIRST)
+    assert read(EMPTY, EMPTY) == card.BlankWristband(0, version=PACKED_VERSION)
+    assert read(on_chip(FIRST), on_chip(THIRD)) == card.InconsistentWristband((FIRST, THIRD))
+    assert read(b"\xd1" * 24, b"\xd1" * 24) == card.UnreadableWristband(None, PACKED_VERSION)
 
 
 @pytest.mark.proves("S1.17", "B5")
@@ -164,58 +152,56 @@ def test_the_newer_of_parent_and_child_is_the_card_whichever_slot_holds_it() -> 
     whole_pages=st.integers(0, 5),
     torn_page=st.binary(min_size=PAGE_BYTES, max_size=PAGE_BYTES) | st.integers(0, 3),
 )
-def test_write_torn_at_any_page_whatever_that_page_is_then_leaves_the_old_record_or_the_new(
-    before: str, whole_pages: int, torn_page: bytes | int
-) -> None:
+def test_torn_page_with_any_contents_leaves_the_old_or_new_record(before, whole_pages, torn_page):
     old = {"blank": EMPTY, "older": on_chip(FIRST), "torn": on_chip(FIRST)[:10] + bytes(14)}[before]
     new = on_chip(THIRD)
     at = whole_pages * PAGE_BYTES
     if isinstance(torn_page, int):
         torn_page = new[at : at + torn_page] + old[at + torn_page : at + PAGE_BYTES]
     torn = new[:at] + torn_page + old[at + PAGE_BYTES :]
-    view = shown(torn, on_chip(SECOND))
-    assert isinstance(view, ValidWristband) and not view.is_torn
+    view = read(torn, on_chip(SECOND))
+    assert isinstance(view, card.ValidWristband) and not view.is_torn
     assert (view.record, view.idle) == ((THIRD, 1) if torn == new else (SECOND, 0))
 
 
 @given(st.integers(0, 23), st.binary(min_size=PAGE_BYTES, max_size=PAGE_BYTES))
-def test_first_write_torn_at_any_byte_leaves_a_blank_card(count: int, garbage: bytes) -> None:
+def test_first_write_torn_at_any_byte_leaves_a_blank_card(count, garbage):
     new, at = on_chip(FIRST), count // PAGE_BYTES * PAGE_BYTES
     for torn in (new[:count] + EMPTY[count:], new[:at] + garbage + EMPTY[at + PAGE_BYTES :]):
-        view = shown(torn, EMPTY)
-        assert view == BlankWristband(0, version=PACKED_VERSION) or torn == new
+        view = read(torn, EMPTY)
+        assert view == card.BlankWristband(0, version=PACKED_VERSION) or torn == new
 
 
-# -- What has no room --------------------------------------------------------------------------------------------------
+# -- Capacity ------- --------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
-    ("change", "error", "said"),
+    ("change", "error", "message"),
     [
-        ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, BalanceTooHigh, r"at most EUR 167,?772\.15"),
-        ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, BalanceTooHigh, "Nothing was charged"),
-        ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, CardWornOut, "replace it"),
-        ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, AllowanceUsedUp, "used 255 times"),
-        ({"period": PACKED_PERIOD_MAX + 1}, AllowanceUsedUp, "Nothing was charged"),
+        ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, r"at most EUR 167,?772\.15"),
+        ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, "Nothing was charged"),
+        ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, card.CardWornOut, "replace it"),
+        ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, card.AllowanceUsedUp, "used 255 times"),
+        ({"period": PACKED_PERIOD_MAX + 1}, card.AllowanceUsedUp, "Nothing was charged"),
     ],
 )
-def test_field_overflow_is_rejected_before_writing(change: dict[str, int], error: type[Exception], said: str) -> None:
+def test_field_overflow_is_rejected_before_writing(change, error, message):
     record = replace(FIRST, **change)  # type: ignore[arg-type]
-    with pytest.raises(error, match=said):
-        check_capacity(record, EUR)
-    check_capacity(replace(record, version=1), EUR)
+    with pytest.raises(error, match=message):
+        card.check_capacity(record, EUR)
+    card.check_capacity(replace(record, version=1), EUR)
     with pytest.raises(BadWristbandRecord):
         decode_record(record.encode())
 
 
-def test_balance_that_only_a_large_chip_holds_is_declined_at_the_counter() -> None:
+def test_balance_that_only_a_large_chip_holds_is_declined_at_the_counter():
     world = World()
     bar, chip = world.counter("bar"), world.chip(PACKED_AMOUNT_MINOR_MAX, is_small=True)
     bar.ring(Operation.TOP_UP, 1)
     assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.BALANCE_TOO_HIGH
 
 
-def test_wristband_used_too_often_without_the_office_is_declined_and_not_charged() -> None:
+def test_offline_tap_counter_overflow_is_declined():
     world = World()
     bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
     assert world.terms is not None
@@ -234,13 +220,13 @@ def test_wristband_used_too_often_without_the_office_is_declined_and_not_charged
 
 def balance(bar: Counter, chip: Chip) -> int:
     view = bar.presented(chip).view
-    assert isinstance(view, ValidWristband)
+    assert isinstance(view, card.ValidWristband)
     return view.record.balance
 
 
 @pytest.mark.proves("S1.17", "B5")
 @pytest.mark.parametrize("count", range(PACKED_SLOT_BYTES + 1))
-def test_tap_torn_at_any_byte_and_held_again_is_charged_once(count: int) -> None:
+def test_tap_torn_at_any_byte_and_held_again_is_charged_once(count):
     world = World()
     bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
     bar.sale(650)
@@ -250,7 +236,7 @@ def test_tap_torn_at_any_byte_and_held_again_is_charged_once(count: int) -> None
 
 
 @pytest.mark.proves("S1.18", "M4")
-def test_copy_spent_at_two_bars_is_declined_at_the_third_naming_both_taps() -> None:
+def test_outdated_clone_is_declined():
     world = World()
     chip = world.chip(2000, is_small=True)
     clone = chip.clone()
@@ -261,7 +247,7 @@ def test_copy_spent_at_two_bars_is_declined_at_the_third_naming_both_taps() -> N
     assert reds(alone.hold(clone))[0].refusal.reason is DeclineReason.OLDER_STATE
 
 
-def test_wristband_that_a_phone_wrote_over_is_declined_and_named() -> None:
+def test_wristband_that_a_phone_wrote_over_is_declined_and_named():
     world = World()
     bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
     chip.slots = [expand(b"\xd1\x01\x14U\x04" + b"v" * 19, chip.card, world.event)] * 2
@@ -270,25 +256,25 @@ def test_wristband_that_a_phone_wrote_over_is_declined_and_named() -> None:
     assert refusal.reason is DeclineReason.OVERWRITTEN and "a phone wrote over it" in refusal.staff
 
 
-# -- What the entry of such a tap is worth -----------------------------------------------------------------------------
+# -- Validation of tap entries ----------- -----------------------------------------------------------------------------
 
 
-def judged(body: TapBody) -> ValidTap | TapRejection:
+def validate(body: TapBody) -> ValidTap | TapRejection:
     return read_tap(body.encode(), author_of(BAR.certificate), entry_id=bytes(32), log=0, seq=1)
 
 
-def test_tap_of_a_small_chip_counts_like_any_other() -> None:
+def test_tap_with_a_packed_record_is_valid():
     band = Wristband(VENUE, 1, mac_key=MAC_KEY)
     issued = band.propose(BAR, Operation.ISSUE, 2000)
     band.sealed = issued.written
     sold = band.propose(BAR, Operation.SALE, 650)
-    one, other = judged(issued), judged(sold)
+    one, other = validate(issued), validate(sold)
     assert isinstance(one, ValidTap) and isinstance(other, ValidTap)
     assert other.fact.consumed == one.fact.written
     assert other.fact.author == key_id(BAR.public_key), "the log says who it was; the record has two bytes of it"
 
 
-def test_record_that_no_small_chip_can_hold_or_that_changes_its_version_counts_for_nothing() -> None:
+def test_unpackable_record_or_version_change_is_invalid():
     band, large = Wristband(VENUE, 1, mac_key=MAC_KEY), Wristband(VENUE, 1)
     band.sealed = band.propose(BAR, Operation.ISSUE, 2000).written
     large.sealed = large.propose(BAR, Operation.ISSUE, 2000).written
@@ -299,7 +285,7 @@ def test_record_that_no_small_chip_can_hold_or_that_changes_its_version_counts_f
         return replace(sold, written=record.encode() + bytes(8))
 
     full = key_id(BAR.public_key)
-    for lie in (
+    for forged in (
         written(reader=full),
         written(parent=sold.written[34:38] + b"rest"),
         written(allowance_seq=3),
@@ -307,8 +293,8 @@ def test_record_that_no_small_chip_can_hold_or_that_changes_its_version_counts_f
         replace(sold, witness=large.sealed),
         replace(large.propose(BAR, Operation.SALE, 650), witness=band.sealed),
     ):
-        assert judged(lie) is TapRejection.MALFORMED
-    assert judged(written(version=1)) is TapRejection.FOREIGN_RECORD, "a full record names its writer in full"
-    assert judged(written(reader=b"x" + full[1:2] + bytes(2))) is TapRejection.FOREIGN_RECORD
-    assert judged(written(parent=b"else" + bytes(4))) is TapRejection.NOT_A_CHILD
+        assert validate(forged) is TapRejection.MALFORMED
+    assert validate(written(version=1)) is TapRejection.FOREIGN_RECORD, "a full record names its writer in full"
+    assert validate(written(reader=b"x" + full[1:2] + bytes(2))) is TapRejection.FOREIGN_RECORD
+    assert validate(written(parent=b"else" + bytes(4))) is TapRejection.NOT_A_CHILD
     assert sold.document == NO_DOCUMENT

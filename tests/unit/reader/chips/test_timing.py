@@ -21,31 +21,31 @@ PRINTED_US = {
 
 
 @pytest.mark.parametrize("name", PRINTED_US)
-def test_frames_last_as_long_as_the_data_sheet_prints(name: str) -> None:
-    sent, said, asked_us, said_us = PRINTED_US[name]
-    assert round(reader_frame_us(sent + 2)) == asked_us
-    assert round(ACK_US if said is None else chip_frame_us(said + 2)) == said_us
+def test_frames_last_as_long_as_the_data_sheet_prints(name):
+    sent, received, request_us, response_us = PRINTED_US[name]
+    assert round(reader_frame_us(sent + 2)) == request_us
+    assert round(ACK_US if received is None else chip_frame_us(received + 2)) == response_us
 
 
-def test_page_of_a_type_2_chip_takes_five_milliseconds_of_which_four_are_programming() -> None:
+def test_page_of_a_type_2_chip_takes_five_milliseconds_of_which_four_are_programming():
     page = command(Chip.NTAG215, b"\xa2\x76" + bytes(4))
     assert page.programming_us == 4110 and 4900 < page.total_us < 5100
 
 
 @pytest.mark.parametrize("chip", Chip)
-def test_tap_fits_the_air_time_budget(chip: Chip) -> None:
+def test_tap_fits_the_air_time_budget(chip):
     stages = whole_tap(chip)
     assert list(stages) == ["sense", "read", "write", "read_back"]
     assert sum(cost.total_us for cost in stages.values()) < 80_000
 
 
-def test_password_of_a_blank_wristband_costs_its_first_tap_three_pages() -> None:
+def test_password_of_a_blank_wristband_costs_its_first_tap_three_pages():
     once, later = (whole_tap(Chip.NTAG216, is_first=is_first)["write"] for is_first in (True, False))
     assert once.programming_us - later.programming_us == 3 * 4110
 
 
 @pytest.mark.proves("B10")
-def test_figures_of_the_chapter_on_chips_are_those_of_the_command() -> None:
+def test_documented_timings_match_the_model():
     chapter = (Path(__file__).parents[4] / "docs" / "CHIPS.md").read_text(encoding="utf-8")
     assert CliRunner().invoke(wristband, ["times"]).output in chapter
     pages = -(-SIGNED_RECORD_BYTES // PAGE_BYTES)

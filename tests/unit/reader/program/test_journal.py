@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
+
+import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.payment_methods import PaymentMethod
@@ -15,14 +16,16 @@ from reader.orders.intent import Intent, OpenIntent, decode_intent, new_basket, 
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.payments.refunds import plan_refund
 from reader.program.journal import open_journal
-from reader.tap.checkout import (
-    abort_transaction,
-    commit_transaction,
-    drop_intent_transaction,
-    intent_transaction,
-    sale_transaction,
-)
+from reader.tap import checkout
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+
+VENUE = Venue()
+BAR = VENUE.device("bar", Role.READER, Role.TILL)
+
+
+@pytest.fixture
+def directory(tmp_path):
+    return BAR.write_directory(tmp_path / "bar")
 
 
 def _intent(device: EnrolledDevice, band: Wristband) -> Intent:
@@ -33,57 +36,48 @@ def _intent(device: EnrolledDevice, band: Wristband) -> Intent:
     )
 
 
-async def test_taps_that_were_under_way_are_there_after_a_restart(tmp_path: Path) -> None:
-    venue = Venue()
-    bar = venue.device("bar", Role.READER, Role.TILL)
-    directory = bar.write_directory(tmp_path / "bar")
-    torn, paid, given_up, seen = (_intent(bar, Wristband(venue, number)) for number in range(4))
+async def test_taps_that_were_under_way_are_there_after_a_restart(directory):
+    torn, paid, aborted, seen = (_intent(BAR, Wristband(VENUE, number)) for number in range(4))
     async with open_device(directory) as device:
         journal = await open_journal(device)
-        for order, intent in enumerate((torn, paid, given_up, seen)):
-            journal.commit(intent_transaction(OpenIntent(intent, False, order)))
-        journal.commit(commit_transaction(OpenIntent(paid, False, 1), 1))
-        journal.commit(commit_transaction(OpenIntent(seen, False, 3), 1))
-        journal.commit(abort_transaction(given_up))
-        journal.commit(drop_intent_transaction(seen.tap_id))
+        for order, intent in enumerate((torn, paid, aborted, seen)):
+            journal.commit(checkout.intent_transaction(OpenIntent(intent, False, order)))
+        journal.commit(checkout.commit_transaction(OpenIntent(paid, False, 1), 1))
+        journal.commit(checkout.commit_transaction(OpenIntent(seen, False, 3), 1))
+        journal.commit(checkout.abort_transaction(aborted))
+        journal.commit(checkout.drop_intent_transaction(seen.tap_id))
     async with open_device(directory) as device:
         after = (await open_journal(device)).open_intents
     assert after == [OpenIntent(torn, False, 0), OpenIntent(paid, True, 1)]
 
 
-async def test_last_sale_is_restored_until_it_is_voided(tmp_path: Path) -> None:
-    venue = Venue()
-    bar = venue.device("bar", Role.READER, Role.TILL)
-    directory = bar.write_directory(tmp_path / "bar")
-    band = Wristband(venue, 1)
+async def test_last_sale_is_restored_until_it_is_voided(directory):
+    band = Wristband(VENUE, 1)
 
-    async def live(*bodies: TapBody) -> CheckoutOrder | None:
+    async def run_reader(*bodies: TapBody) -> CheckoutOrder | None:
         async with open_device(directory) as device:
             await device.open_lane(Lane.MONEY)
             for body in bodies:
                 await device.append(Lane.MONEY, Kind.TAP, body.encode())
             return (await open_journal(device)).sales_state.last_sale
 
-    writer = LogWriter(bar)
+    writer = LogWriter(BAR)
     top_up, sale, more = band.top_up(writer, 2000), band.sell(writer, 650), band.top_up(writer, 100)
-    assert await live() is None
-    await live(top_up, sale, more)
-    last = await live()
+    assert await run_reader() is None
+    await run_reader(top_up, sale, more)
+    last = await run_reader()
     assert last is not None and last.total_minor == 650
     assert [(part.reference, part.card, part.amount_minor) for part in last.payments] == [(sale.tap_id, band.card, 650)]
-    await live(band.void(writer, sale))
-    assert await live() is None
+    await run_reader(band.void(writer, sale))
+    assert await run_reader() is None
 
 
-async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a_gap(tmp_path: Path) -> None:
-    """Across restarts, also for a sale that is taken back after one."""
-    venue = Venue()
-    bar = venue.device("bar", Role.READER, Role.TILL)
-    directory, band = bar.write_directory(tmp_path / "bar"), Wristband(venue, 1)
-    band.issue(LogWriter(bar), 2000)
+async def test_receipt_numbers_and_lines_continue_across_restarts_and_voids(directory):
+    band = Wristband(VENUE, 1)
+    band.issue(LogWriter(BAR), 2000)
     sales: list[SaleBody] = []
 
-    async def live(*operations: Operation) -> None:
+    async def run_reader(*operations: Operation) -> None:
         async with open_device(directory) as device:
             journal = await open_journal(device)
             last = journal.sales_state.last_sale
@@ -92,7 +86,7 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
                 if operation is Operation.VOID:
                     assert last is not None
                     order = next_basket(plan_refund(last, order.tap_id))
-                tap = band.propose(bar, operation, 650)
+                tap = band.propose(BAR, operation, 650)
                 band.sealed = tap.written
                 intent = Intent(
                     order.tap_id,
@@ -108,23 +102,21 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
                 )
                 assert decode_intent(intent.encode()) == intent
                 last = intent.order_after
-                work = commit_transaction(OpenIntent(intent, False), receipt)
+                work = checkout.commit_transaction(OpenIntent(intent, False), receipt)
                 journal.commit(work)
                 sales.append(decode_sale(work.entries[1].body))
             journal.publish()
 
-    await live(Operation.SALE, Operation.SALE)
-    await live()
-    await live(Operation.VOID)
-    await live(Operation.SALE)
+    await run_reader(Operation.SALE, Operation.SALE)
+    await run_reader()
+    await run_reader(Operation.VOID)
+    await run_reader(Operation.SALE)
     assert [sale.number for sale in sales] == [1, 2, 3, 4]
     assert [sale.order.lines[0].gross_minor for sale in sales] == [650, 650, -650, 650]
     assert (sales[2].about, sales[2].tenders[0].amount_minor) == (sales[1].nonce, -650)
 
 
-async def test_every_part_of_the_last_sale_is_known_after_a_restart(tmp_path: Path) -> None:
-    bar = Venue().device("bar", Role.READER)
-    directory = bar.write_directory(tmp_path / "bar")
+async def test_every_part_of_the_last_sale_is_known_after_a_restart(directory):
     parts = (
         OrderPayment(PaymentMethod.CASH, 300),
         OrderPayment(PaymentMethod.CARD, 500),
@@ -132,7 +124,7 @@ async def test_every_part_of_the_last_sale_is_known_after_a_restart(tmp_path: Pa
     )
     async with open_device(directory) as device:
         journal = await open_journal(device)
-        journal.commit(sale_transaction(replace(order_for_amount(1000, bytes(16), 0), payments=parts), 1))
+        journal.commit(checkout.sale_transaction(replace(order_for_amount(1000, bytes(16), 0), payments=parts), 1))
     async with open_device(directory) as device:
         last = (await open_journal(device)).sales_state.last_sale
-    assert last is not None and last.payments == parts, "each goes back as it was paid"
+    assert last is not None and last.payments == parts, "a refund needs each payment method"

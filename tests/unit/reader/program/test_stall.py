@@ -21,31 +21,29 @@ EUR = Currency("EUR", 2)
 PRICES = read_prices(b"product,price\nBeer,6.50\n", EUR)
 
 
-def holds(directory: Path, name: str) -> bool:
+def exists(directory: Path, name: str) -> bool:
     return (directory / name).exists()
 
 
-async def test_interrupted_creation_is_cleaned_up_and_can_be_retried(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_interrupted_creation_is_cleaned_up_and_can_be_retried(tmp_path, monkeypatch):
     directory = tmp_path / "stall"
 
-    def cut(*_: object, **__: object) -> None:
+    def interrupt(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
     with monkeypatch.context() as power:
-        power.setattr(stall, "rename_into_place", cut)
+        power.setattr(stall, "rename_into_place", interrupt)
         power.setattr(stall.shutil, "rmtree", lambda *_, **__: None)  # which a power cut does not do either
         with pytest.raises(KeyboardInterrupt):
             await stall.make_stall(directory, "Marie", EUR, PRICES)
-    assert holds(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
+    assert exists(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
     await stall.make_stall(directory, "Marie", EUR, PRICES)
-    assert not holds(tmp_path, ".stall.partial") and stall.is_stall(directory)
+    assert not exists(tmp_path, ".stall.partial") and stall.is_stall(directory)
     currency, sold = await stall.current_prices(directory)
-    assert currency == EUR and sold is not None and [one.name for one in sold.products] == ["Beer"]
+    assert currency == EUR and sold is not None and [product.name for product in sold.products] == ["Beer"]
 
 
-async def test_two_programs_do_not_make_one_stall(tmp_path: Path) -> None:
+async def test_two_programs_do_not_make_one_stall(tmp_path):
     other = tmp_path / ".stall.partial"
     other.mkdir()
     descriptor = os.open(other, os.O_RDONLY)
@@ -59,7 +57,7 @@ async def test_two_programs_do_not_make_one_stall(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["Office", "OFFICE", "Manager"])
-async def test_a_stall_may_be_called_like_its_office(tmp_path: Path, name: str) -> None:
+async def test_stall_may_have_the_default_name_of_its_manager(tmp_path, name):
     await stall.make_stall(tmp_path / "stall", name, EUR, [])
     assert stall.is_stall(tmp_path / "stall")
 
@@ -74,17 +72,17 @@ async def test_a_stall_may_be_called_like_its_office(tmp_path: Path, name: str) 
         ('printer = "a\\\\b" # mine\n', 'printer = "a\\\\b" # mine\n'),
     ],
 )
-def test_updating_a_setting_preserves_other_lines(before: str, after: str) -> None:
+def test_updating_a_setting_preserves_other_lines(before, after):
     found = stall.set_toml_values(before, {"printer": "a\\b"})
     assert found == after and tomllib.loads(found)["printer"] == "a\\b"
 
 
-def test_unusual_toml_is_not_rewritten() -> None:
+def test_unusual_toml_is_not_rewritten():
     with pytest.raises(BadSettings, match='write printer = "new" into it'):
         stall.set_toml_values('"printer" = "old"\n', {"printer": "new"})
 
 
-def test_price_changes_are_listed() -> None:
+def test_price_changes_are_listed():
     before = Catalogue(
         (Product(1, "Beer", "", 650, 2000), Product(2, "Fries", "", 435, 1000), Product(3, "Tea", "", 2, 0))
     )
@@ -100,13 +98,13 @@ def test_price_changes_are_listed() -> None:
     assert list(stall.price_changes(after, after, EUR)) == []
 
 
-async def test_the_doctor_looks_for_no_network_around_a_stall(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_doctor_skips_the_network_checks_for_a_stall(tmp_path, monkeypatch):
     await stall.make_stall(tmp_path / "stall", "Marie", EUR, [])
 
-    def looked(*_: object) -> None:
+    def fail(*_: object) -> None:
         raise AssertionError("the network was looked at")
 
     for name in ("own_addresses", "survey_network"):
-        monkeypatch.setattr(network, name, looked)
+        monkeypatch.setattr(network, name, fail)
     (check,) = network.check_network(ExaminedDevice(tmp_path / "stall", None, 0.0))
     assert check.severity is Severity.GOOD and "without one" in check.found
