@@ -24,7 +24,7 @@ CONFIGURATION: Final = """
 source_paths = ["mesh"]
 only_mutate = {sources}
 also_copy = ["reader", "gateway", "tools", "experiments", "docs", "deploy"]
-do_not_mutate_patterns = ['^\\s*raise ', '^\\s*assert ', 'effects\\.append\\(Note\\(', '^\\s*problem = ']
+do_not_mutate_patterns = ['^\\s*raise ', '^\\s*assert ', 'effects\\.append\\((events\\.)?Note\\(', '^\\s*problem = ']
 pytest_add_cli_args = ["-p", "no:cacheprovider", "--hypothesis-profile=mutation"]
 pytest_add_cli_args_test_selection = {tests}
 timeout_multiplier = 10.0

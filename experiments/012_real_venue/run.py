@@ -31,16 +31,16 @@ from tests.programs import Program  # noqa: E402
 from tests.system.bars import (  # noqa: E402
     Bar,
     clone,
-    enrol,
-    held,
-    hold_all,
+    enrol_bar,
     make_venue,
     open_all,
-    ring,
-    settle,
+    pay_at_all,
+    present_all,
+    snapshot_links,
     stop,
-    taps_held,
-    ties,
+    stored_logs,
+    stored_tap_ids,
+    until_converged,
 )
 from tests.system.lan import Host, Lan, lan  # noqa: E402
 from tests.system.processes import NODE, Enrolled  # noqa: E402
@@ -89,17 +89,17 @@ def bytes_sent(bars: Sequence[Bar]) -> list[int]:
 def partition(network: Lan, segments: dict[str, list[Bar]]) -> None:
     """Move each segment to its own switch, make sales, and wait until all links between segments time out."""
     live = [bar for bars in segments.values() for bar in bars]
-    before = [ties(bar) for bar in live]
+    before = [snapshot_links(bar) for bar in live]
     names = {segment: {bar.name for bar in bars} for segment, bars in segments.items()}
     for segment, bars in segments.items():
         for bar in bars:
             network.plug(bar.host, segment)
-    ring(live, "sale 0.10", times=5)
+    pay_at_all(live, "sale 0.10", times=5)
     for links in before:
         for inside in names.values():
             if links.bar.name not in inside:
                 links.until_parted(inside)
-    ring(live, "sale 0.20")
+    pay_at_all(live, "sale 0.20")
 
 
 def heal(network: Lan, bars: Sequence[Bar], switch: str) -> Result:
@@ -108,7 +108,7 @@ def heal(network: Lan, bars: Sequence[Bar], switch: str) -> Result:
     watch = Stopwatch()
     for bar in bars:
         network.plug(bar.host, switch)
-    settle(bars)
+    until_converged(bars)
     elapsed = watch.read()
     moved = [after - earlier for after, earlier in zip(bytes_sent(bars), before, strict=True)]
     return {"identical_s": elapsed, "bytes_sent_per_node": {"median": median(moved), "most": max(moved)}}
@@ -116,7 +116,7 @@ def heal(network: Lan, bars: Sequence[Bar], switch: str) -> Result:
 
 def measure_failure_detection(network: Lan, peers: Sequence[Bar], gone: Bar, *, power_lost: bool) -> Result:
     """Kill a node and measure the time until all its peers have dropped their links to it."""
-    before = [ties(bar) for bar in peers]
+    before = [snapshot_links(bar) for bar in peers]
     watch = Stopwatch()
     if power_lost:
         network.cut(gone.host)
@@ -161,7 +161,7 @@ def measure_idle(bars: Sequence[Bar]) -> Result:
     rates = [(after - before) / elapsed for after, before in zip(bytes_sent(bars), bytes_before, strict=True)]
     cpu = [(cpu_s(bar.running) - before) / elapsed for bar, before in zip(bars, cpu_before, strict=True)]
     return {
-        "links_per_node": {"median": median([len(ties(bar).names) for bar in bars])},
+        "links_per_node": {"median": median([len(snapshot_links(bar).names) for bar in bars])},
         "bytes_sent_per_node_s": {"median": round(median(rates)), "most": round(max(rates))},
         "cpu_share_per_node": {"median": round(median(cpu), 4), "most": round(max(cpu), 4)},
     }
@@ -170,20 +170,20 @@ def measure_idle(bars: Sequence[Bar]) -> Result:
 def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[list[Bar], Result]:
     """Run the fault scenario, which ends with all readers in sync."""
     venue = make_venue(directory / "venue", "Riverside")
-    bars = [enrol(venue, network.host(f"bar {index}", "hall"), directory, programs) for index in range(NODES)]
+    bars = [enrol_bar(venue, network.host(f"bar {index}", "hall"), directory, programs) for index in range(NODES)]
     early, late = bars[:-1], bars[-1]
     result: Result = {}
     watch = Stopwatch()
     open_all(early)
     result["all_ready_s"] = watch.read()
-    settle(early)
+    until_converged(early)
     result["all_ready_and_identical_s"] = watch.read()
-    hold_all(early)
+    present_all(early)
     log_progress("top-ups and sales")
-    ring(early, "topup 30.00")
-    ring(early, "sale 0.10", times=20)
+    pay_at_all(early, "topup 30.00")
+    pay_at_all(early, "sale 0.10", times=20)
     watch = Stopwatch()
-    settle(early)
+    until_converged(early)
     result["identical_after_the_last_tap_s"] = watch.read()
     copy = clone(early[0].own_wristband, directory / "copy")
 
@@ -196,9 +196,9 @@ def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[li
     network.plug(early[9].host, "hall")
     segments = {"hall": early[:4], "yard": early[4:7], "hill": early[7:9]}
     open_all([late])
-    hold_all([late])
+    present_all([late])
     partition(network, segments)
-    early[5].hold(copy)
+    early[5].present(copy)
     early[5].pay("sale 0.70")
     late.pay("topup 5.00")
     early[6].host.take_address("10.88.7.7")
@@ -206,14 +206,14 @@ def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[li
     result["healed_from_three_islands"] = heal(network, live, "hall")
     for bar in (early[0], early[5]):
         # The wristband and its clone are now blocked everywhere, so use new ones.
-        bar.hold(bar.images / f"{bar.directory.name}-next")
+        bar.present(bar.images / f"{bar.directory.name}-next")
         bar.pay("topup 30.00")
 
     log_progress("two partitions, with the restarted nodes in one")
     open_all([early[9], early[10]])
-    hold_all([early[9], early[10]])
+    present_all([early[9], early[10]])
     everyone = [*early, late]
-    settle(everyone)
+    until_converged(everyone)
     partition(network, {"hall": everyone[:6], "yard": everyone[6:]})
     result["healed_from_two_halves"] = heal(network, everyone, "yard")
 
@@ -224,18 +224,18 @@ def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[li
 
 def audit_stores(bars: Sequence[Bar], root: Path) -> Result:
     """Check that the stores are identical and valid, and contain every approved tap."""
-    reference = held(bars[0])
+    reference = stored_logs(bars[0])
     paid = {tap for bar in bars for tap in bar.paid}
     venue = parse_venue_root(read_certificate(root, "the root"))
     verdicts = [verify_store(bar.directory, venue, lambda done, of: None) for bar in bars]
     conflicts = [{line["card"] for line in bar.running.seen if line["event"] == "conflict"} for bar in bars]
     return {
-        "byte_identical": all(held(bar) == reference for bar in bars[1:]),
+        "byte_identical": all(stored_logs(bar) == reference for bar in bars[1:]),
         "logs": len(reference),
         "entries": sum(map(len, reference.values())),
         "entry_bytes": sum(len(entry) // 2 for log in reference.values() for entry in log),
         "taps_paid": len(paid),
-        "taps_missing_anywhere": sum(len(paid - taps_held(bar)) for bar in bars),
+        "taps_missing_anywhere": sum(len(paid - stored_tap_ids(bar)) for bar in bars),
         "findings_of_log_verify": sum(len(verdict.findings) for verdict in verdicts),
         "nodes_that_surfaced_the_clone": sum(len(cards) == 1 for cards in conflicts),
     }

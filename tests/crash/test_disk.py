@@ -148,6 +148,6 @@ def test_disk_is_not_changed_under_a_process_that_lives(vfs: DiskVfs, tmp_path: 
     vfs.insert(Disk())
     database = apsw.Connection(str(tmp_path / "a.db"), vfs=vfs.name)
     database.execute("CREATE TABLE t (x)")
-    with pytest.raises(AssertionError, match="close its connections first"):
+    with pytest.raises(AssertionError, match="close all connections"):
         vfs.insert(Disk())
     database.close()

@@ -15,9 +15,19 @@ from typing import Final
 
 import trio
 
+from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.tap_body import AbortBody
-from mesh.replication.messages import WIRE_VERSION, BatchMessage, Hello, Message, Want, decode_message, encode_message
+from mesh.replication.messages import (
+    WIRE_VERSION,
+    Announce,
+    BatchMessage,
+    Hello,
+    Message,
+    Want,
+    decode_message,
+    encode_message,
+)
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.notices import DeviceNotice, PeerDisconnected
 from mesh.shell.identity.keys import load_identity
@@ -84,6 +94,13 @@ class Scene:
         raw = await self.link(device)
         await raw.send(hello(self.venue))
         await raw.receive(Hello)
+        return raw
+
+    async def offer(self, device: EnrolledDevice, log: LogWriter) -> RawLink:
+        """Connect, announce the log's head and wait until the victim requests it."""
+        raw = await self.greeted(device)
+        await raw.send_messages([Announce(((log.log_id, Position(log.head_seq, log.head_id)),))])
+        await raw.receive_want(log.log_id)
         return raw
 
     async def expect_unharmed(self) -> None:

@@ -37,7 +37,7 @@ async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) ->
 
 
 @pytest.mark.proves("M7")
-async def test_who_pretends_to_be_the_office_is_told_nothing(tmp_path: Path) -> None:
+async def test_impostor_office_receives_nothing(tmp_path: Path) -> None:
     """The impostor's certificate has the office's venue id but another key."""
     venue = await make_event(tmp_path / "event")
     create_key_file(tmp_path / "key")
@@ -89,7 +89,7 @@ async def test_who_listens_learns_no_code_and_can_replay_nothing(tmp_path: Path)
 
 
 @pytest.mark.proves("M7")
-async def test_paper_that_was_used_is_worth_nothing_to_its_finder(tmp_path: Path) -> None:
+async def test_used_join_code_is_refused(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A", roles=frozenset({Role.TILL}))
         joined = await office.join(code, tmp_path / "bar-a")

@@ -9,7 +9,6 @@ import trio
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.tap_body import AbortBody
-from mesh.replication.messages import Announce
 from mesh.shell.devices.device import Device, open_device
 from tests.factory import LogWriter, Venue
 from tests.hostile.scene import OWN_ENTRIES, ZONE, Scene, runs, scene
@@ -29,9 +28,7 @@ async def stolen(at: Scene, seq: int, entries: int) -> LogWriter:
 
 async def bring(at: Scene, rival: LogWriter, seq: int) -> None:
     """Deliver the fork to the victim through an honest courier."""
-    courier = await at.greeted(at.venue.device("courier", Role.COURIER))
-    await courier.send_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
-    await courier.receive_want(rival.log_id)
+    courier = await at.offer(at.venue.device("courier", Role.COURIER), rival)
     await courier.send_messages(runs(rival, first_seq=seq))
     while Position(rival.head_seq, rival.head_id) not in heads(at.victim, rival.log_id):
         await trio.lowlevel.checkpoint()
@@ -88,9 +85,7 @@ async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_an
     """Regression: segments were merged in replica.db, which lacks own logs, so the device crashed at every start."""
     async with scene(tmp_path) as at:
         rival = await stolen(at, seq=2, entries=4)
-        courier = await at.greeted(at.venue.device("courier", Role.COURIER))
-        await courier.send_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
-        await courier.receive_want(rival.log_id)
+        courier = await at.offer(at.venue.device("courier", Role.COURIER), rival)
         await courier.send_messages(runs(rival, first_seq=5))
         while not at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()

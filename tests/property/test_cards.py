@@ -216,7 +216,7 @@ def test_forked_log_debits_nobody_from_the_fork_on() -> None:
         assert len(view.account(band.card).uncounted) == 2
 
 
-def test_contested_abort_undoes_nothing() -> None:
+def test_untrusted_abort_has_no_effect() -> None:
     till, bar = writers(0, 1)
     band = Wristband(VENUE, 1)
     band.issue(till, 2000)

@@ -160,7 +160,7 @@ def test_key_that_was_copied_and_signs_on_at_two_places_is_proven_everywhere_and
 
 @pytest.mark.proves("M4")
 @given(SEEDS)
-def test_wristband_cloned_at_two_bars_is_held_at_every_node_that_has_both_taps(seed: int) -> None:
+def test_clone_is_blocked_at_every_node_that_has_both_taps(seed: int) -> None:
     world = World(seed)
     motes = [world.join(device) for device in BARS]
     logs = [mote.open_log() for mote in motes]

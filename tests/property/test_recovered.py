@@ -105,7 +105,7 @@ def losses(data: st.DataObject, evening: Evening) -> set[tuple[int, int]]:
 
 @pytest.mark.proves("B6")
 @given(data=st.data())
-def test_held_and_shown_and_holes_are_the_truth_wherever_a_card_is_seen_again(data: st.DataObject) -> None:
+def test_recovery_is_exact_for_wristbands_that_are_seen_again(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     lost = losses(data, evening)
     view = view_of(evening, surviving_batches(evening, lost))
@@ -170,7 +170,7 @@ def test_order_in_which_entries_came_back_makes_no_difference(data: st.DataObjec
 
 @pytest.mark.proves("B6", "S1.20")
 @given(data=st.data())
-def test_account_is_off_by_exactly_the_holes_and_holds_nobody(data: st.DataObject) -> None:
+def test_gaps_explain_the_account_difference_and_block_nobody(data: st.DataObject) -> None:
     """The account covers only signed entries. Adding the gaps gives the wristband's last seen balance."""
     evening = data.draw(evenings())
     lost = losses(data, evening)

@@ -194,7 +194,7 @@ def assert_validity(view: WristbandsView, logs: Sequence[LogWriter], stored: set
 
 @pytest.mark.proves("B2")
 @given(st.data())
-def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_cut_and_nothing_else(
+def test_only_ancestors_of_the_cutoff_are_valid_in_a_forked_log(
     data: st.DataObject,
 ) -> None:
     """One log without taps has many forks and a random cutoff, and is only partly stored."""

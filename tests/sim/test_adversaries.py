@@ -136,7 +136,7 @@ def test_flooder_is_disconnected(seed: int) -> None:
     flooder = adversary_of(world).name
     reasons = [reason for _, blamed, reason in world.truth.blamed if blamed == flooder]
     assert any("wants open at once" in reason for reason in reasons)
-    assert world.truth.refused_for_network == 0
+    assert world.truth.paid and not world.truth.declined, "the flood must not affect sales"
 
 
 @pytest.mark.proves("B2")

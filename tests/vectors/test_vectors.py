@@ -138,7 +138,7 @@ def take_in(file: dict[str, Any], count: int, blob: bytes) -> mesh.core.chain.En
 @pytest.mark.proves("M2")
 @pytest.mark.proves("S1.11")
 @pytest.mark.parametrize("vector", VECTORS["run.json"]["valid"], ids=lambda vector: str(vector["name"]))
-def test_run_is_taken_in(vector: dict[str, Any]) -> None:
+def test_valid_batch_is_accepted(vector: dict[str, Any]) -> None:
     file = VECTORS["run.json"]
     run = take_in(file, vector["count"], bytes.fromhex(vector["blob"]))
     assert (run.first_seq, run.tip_id.hex()) == (vector["first_seq"], vector["tip_id"])
@@ -148,7 +148,7 @@ def test_run_is_taken_in(vector: dict[str, Any]) -> None:
 
 @pytest.mark.proves("M2")
 @rejects("run.json")
-def test_run_is_refused(vector: dict[str, Any]) -> None:
+def test_invalid_batch_is_refused(vector: dict[str, Any]) -> None:
     with refused(vector):
         take_in(VECTORS["run.json"], vector["count"], bytes.fromhex(vector["blob"]))
 
@@ -193,7 +193,7 @@ def test_case_is_checked_from_the_venue_root_alone() -> None:
 
 
 @rejects("case.json")
-def test_case_is_refused(vector: dict[str, str]) -> None:
+def test_invalid_double_spend_proof_is_refused(vector: dict[str, str]) -> None:
     with refused(vector):
         verify_proof(bytes.fromhex(vector["case"]), parse_venue_root(bytes.fromhex(VECTORS["case.json"]["root"])))
 

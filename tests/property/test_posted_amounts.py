@@ -89,9 +89,7 @@ def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
 
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))
-def test_the_highest_revision_of_each_tap_is_the_ledgers_whoever_died_after_telling_less(
-    night: Night, seed: int
-) -> None:
+def test_highest_revisions_match_the_ledger_despite_failed_senders(night: Night, seed: int) -> None:
     rng = random.Random(seed)
     runs = cut(night.logs, rng)
     receiver = Receiver()

@@ -96,17 +96,17 @@ def safe_after(*bodies: bytes) -> int:
     return view.safe_seq(LOG.log_id)
 
 
-def test_receipt_of_somebody_who_may_not_sign_any_makes_nothing_safe_and_nothing_less_safe() -> None:
+def test_unauthorised_acknowledgement_has_no_effect() -> None:
     assert safe_after(receipt(8, signer="crook")) == -1
     assert safe_after(receipt(5), receipt(8, signer="crook"), receipt(8, 1, signer="crook")) == 5
     assert safe_after(receipt(5), receipt(8)[:-1] + b"\x00", b"noise") == 5
 
 
-def test_restored_service_that_was_heard_of_makes_older_promises_void_until_it_says_them_again() -> None:
+def test_restored_service_invalidates_acknowledgements_until_it_repeats_them() -> None:
     elsewhere = receipt(0, 1, log=STRANGERS)
     assert safe_after(receipt(8), elsewhere) == -1
     assert safe_after(elsewhere, receipt(8), receipt(6, 1)) == 6
 
 
-def test_receipts_for_others_are_not_this_devices_business() -> None:
+def test_acknowledgements_of_other_devices_are_ignored() -> None:
     assert safe_after(receipt(0, log=STRANGERS)) == -1

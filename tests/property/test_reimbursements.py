@@ -54,7 +54,7 @@ def test_the_owner_of_a_copied_wristband_gets_all_that_he_did_not_spend() -> Non
         assert [conflict.at_risk_minor for conflict in view.conflicts(scene.band.card)] == [200]
 
 
-def test_the_venue_bears_no_more_than_the_disowned_side_took() -> None:
+def test_reimbursement_is_capped_at_the_clones_spending() -> None:
     scene = ClonedWristband()
     scene.reimburse(scene.till, scene.stolen, 5000)
     scene.copy.sell(scene.other, 50)
@@ -62,7 +62,7 @@ def test_the_venue_bears_no_more_than_the_disowned_side_took() -> None:
         assert balance(view, scene.band) == 2000 - 100
 
 
-def test_of_two_tills_that_have_not_heard_of_each_other_one_counts_whoever_is_heard_first() -> None:
+def test_one_of_two_concurrent_reimbursements_applies_in_any_order() -> None:
     scene, desk = ClonedWristband(), LogWriter(DESK)
     entries = {scene.reimburse(scene.till, scene.stolen, 200): 200, scene.reimburse(desk, scene.own, 100): 100}
     worth = entries[min(entries, key=lambda entry: hashlib.sha256(entry).digest())]
@@ -81,7 +81,7 @@ def test_a_guest_who_remembers_after_the_reissue_gets_the_rest_as_well() -> None
         assert (balance(view, scene.band), balance(view, scene.new), is_blocked(view, scene.new)) == (0, 1900, False)
 
 
-def test_what_a_till_gave_up_a_reader_says_or_no_double_spend_shows_is_not_borne() -> None:
+def test_aborted_unauthorised_or_unfounded_reimbursement_is_ignored() -> None:
     given_up, by_a_reader, no_double_spend = ClonedWristband(), ClonedWristband(), ClonedWristband()
     identifier = hashlib.sha256(given_up.reimburse(given_up.till, given_up.stolen, 200)).digest()
     given_up.till.append(Kind.ABORT, AbortBody(identifier[:16], identifier).encode())
@@ -93,7 +93,7 @@ def test_what_a_till_gave_up_a_reader_says_or_no_double_spend_shows_is_not_borne
             assert balance(view, scene.band) == left
 
 
-def test_a_copy_that_was_copied_is_borne_once() -> None:
+def test_clone_of_a_clone_is_reimbursed_once() -> None:
     """The second double spend is on the branch that the first reimbursement already covers."""
     scene, third = ClonedWristband(), LogWriter(BARS[2])
     again = scene.copy.clone()
@@ -107,7 +107,7 @@ def test_a_copy_that_was_copied_is_borne_once() -> None:
 
 
 @pytest.mark.proves("S1.20")
-def test_an_account_that_two_tills_moved_from_two_records_is_held_too() -> None:
+def test_account_reissued_from_two_records_is_blocked() -> None:
     """One till missed the last sale and neither knew of the other, so no record was consumed twice."""
     till, desk, bar = LogWriter(TILL), LogWriter(DESK), LogWriter(BARS[0])
     lost, one, other, after = (Wristband(VENUE, number) for number in range(4))
@@ -135,7 +135,7 @@ def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
 
 @settings(max_examples=40)
 @given(st.data())
-def test_two_nodes_agree_about_what_the_venue_bears_whatever_tills_say(data: st.DataObject) -> None:
+def test_nodes_agree_on_arbitrary_reimbursements(data: st.DataObject) -> None:
     """Any device may claim any tap, including forked, aborted, undisputed and already claimed ones."""
     evening = data.draw(evenings())
     taps = [tap for log in evening.logs for entry in log.entries[1:] for tap in taps_in(entry, log)]
