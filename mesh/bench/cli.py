@@ -27,13 +27,7 @@ def bench() -> None:
 @click.option("--readers", default=None, type=click.IntRange(min=1), help="Number of readers  [default: one per log]")
 @click.option("--cards", default=None, type=click.IntRange(min=10), help="Wristbands  [default: 2 in 5 entries]")
 @click.option("--clones", default=100, show_default=True, type=click.IntRange(min=0), help="Wristbands spent twice.")
-@click.option(
-    "--rounds",
-    default=5,
-    show_default=True,
-    type=click.IntRange(min=1),
-    help="Number of rounds; the median is reported.",
-)
+@click.option("--rounds", default=5, show_default=True, type=click.IntRange(min=1), help="Repetitions of the test.")
 @click.option("--seed", default=1, show_default=True, help="Random seed for the workload.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def sync(
@@ -47,7 +41,10 @@ def sync(
     *,
     as_json: bool,
 ) -> None:
-    """Replicate a festival's taps between two processes over TLS, and find every cloned wristband."""
+    """Replicate a festival's taps between two processes over TLS, and find every cloned wristband.
+
+    The median of the rounds is reported.
+    """
     scale = WorkloadSize(entries, logs, entries * 2 // 5 if cards is None else cards, clones, readers)
     result = measure_sync(scale, rounds, seed, _quiet if as_json else echo)
     if as_json:

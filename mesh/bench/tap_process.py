@@ -69,8 +69,6 @@ POLL_S: Final = 0.005
 
 @dataclass(frozen=True, slots=True)
 class ReaderJob:
-    """Parameters of one reader process."""
-
     directory: str
     port: int
     """Loopback port of the peer to replicate from."""

@@ -33,7 +33,6 @@ class ActiveChip:
 
 
 def driver_for(image: CardImage, transceive: Callable[[bytes], bytes]) -> ChipProfile:
-    """Return the driver that a reader uses for this chip."""
     if image.chip in LAYOUTS:
         return Ntag21xChip(image.uid, transceive, is_there=lambda: True)
     return IsoDepChip(image.uid, transceive)

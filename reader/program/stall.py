@@ -187,7 +187,7 @@ def _read_settings_file(directory: Path) -> bytes:
 def set_toml_values(text: str, settings: Mapping[str, str | bool]) -> str:
     """Set top-level keys in TOML text, preserving all other lines. Raises `BadSettings` if that fails.
 
-    >>> with_settings('zone = "stall"  # ours\\n', {"zone": "stall", "printer": "/dev/usb/lp0"})
+    >>> set_toml_values('zone = "stall"  # ours\\n', {"zone": "stall", "printer": "/dev/usb/lp0"})
     'zone = "stall"  # ours\\nprinter = "/dev/usb/lp0"\\n'
     """
     existing = tomllib.loads(text)

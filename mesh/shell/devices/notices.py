@@ -44,8 +44,6 @@ class DownloadPlanned:
 
 @dataclass(frozen=True, slots=True)
 class OperatorNote:
-    """A free-form message for the operator."""
-
     text: str
 
 

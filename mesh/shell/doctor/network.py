@@ -78,7 +78,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     if not isinstance(identity, Identity) or isinstance(settings, LocalError):
         return []
     if settings.is_off("network"):
-        return [Diagnosis("network", Severity.GOOD, "disabled in this device's settings")]
+        return [Diagnosis("network", Severity.GOOD, "none: this device is configured to sell without one")]
     wanted, peers = settings.text("interface"), settings.addresses("peer")
     interfaces = None if wanted is None else [wanted]
     local_addresses = own_addresses(interfaces)

@@ -331,7 +331,7 @@ def clock_warning(unix_s: float) -> str | None:
     """Return a warning if this time is certainly wrong.
 
     >>> clock_warning(0.0)
-    "this device's clock shows the year 1970: times it writes are wrong until it is set; money is not affected"
+    "this device's clock shows the year 1970: timestamps will be wrong until the clock is set; money is not affected"
     """
     year = time.gmtime(unix_s).tm_year
     if year >= RELEASE_YEAR:

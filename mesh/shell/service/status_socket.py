@@ -180,8 +180,6 @@ async def _receive_request(stream: trio.SocketStream) -> bool:
 
 @dataclass(slots=True)
 class StatusClient:
-    """A connection to a running program."""
-
     _socket: socket.socket
     _directory: Path
 

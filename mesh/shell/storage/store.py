@@ -290,6 +290,12 @@ class BatchStore:
             assert isinstance(blob, bytes)
             yield StoredBatch(branch, first, last, bool(verified), blob)
 
+    # Released names: Device.read_store and Device.write_own pass this class to callers.
+    read_run, stored_runs = read_batch, stored_batches
+
+    def append_run(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
+        self.append_batch(run, branch, verified=verified)
+
     def runs(self, log_id: bytes) -> Iterator[list[bytes]]:
         """Yield the encoded entries of each batch of a log, branch by branch."""
         sql = "SELECT last_seq - first_seq + 1, entries FROM run WHERE log = ? ORDER BY branch, first_seq"

@@ -46,8 +46,6 @@ class Blame(Enum):
 
 @dataclass(frozen=True, slots=True)
 class StoreFinding:
-    """A defect and its location."""
-
     file: str
     log_id: bytes | None
     device: str | None

@@ -18,8 +18,6 @@ ALERTS_PER_SOURCE_MAX: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """A warning for the operator."""
-
     code: str
     """A short, stable identifier for scripts, such as ``output``. `doctor` uses it as the name of the check."""
     text: str

@@ -1,70 +1,71 @@
 """`tapmesh plan`: the example file, option overrides, error messages and agreement with docs/PLANNING.md."""
 
-from __future__ import annotations
-
 import io
 import json
 import re
 from pathlib import Path
-from typing import Any, Final
 
 import click
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 from rich.console import Console
 
 from mesh.commands.plan import plan
 from mesh.planning.analysis import analyse_plan, warnings
 from mesh.planning.draft import PlanDraft, parse_courier, parse_outage
-from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern, VenuePlan
+from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.planning.plot import terminal_plot
 from mesh.planning.report import explain, show
 
-TREE: Final = Path(__file__).resolve().parents[4]
-PAGE: Final = TREE / "docs" / "PLANNING.md"
-FEW: Final = ("--samples", "40")
+TREE = Path(__file__).resolve().parents[4]
+PAGE = TREE / "docs" / "PLANNING.md"
+FEW = ("--samples", "40")
 
 
-def run(*arguments: str) -> Result:
+def run(*arguments):
     return CliRunner().invoke(plan, arguments, env={"COLUMNS": "80"})
 
 
-def figures(*arguments: str) -> dict[str, Any]:
-    """Return the parsed `--json` output."""
-    done = run(*arguments, *FEW, "--json")
-    assert done.exit_code == 0, done.output
-    found: dict[str, Any] = json.loads(done.stdout)
-    return found
+def figures(*arguments):
+    result = run(*arguments, *FEW, "--json")
+    assert result.exit_code == 0, result.output
+    return json.loads(result.stdout)
+
+
+def error(*arguments):
+    result = run(*arguments, *FEW)
+    assert result.exit_code == 2
+    return " ".join(result.stderr.split())
 
 
 @pytest.fixture
-def example(tmp_path: Path) -> Path:
+def example(tmp_path):
     path = tmp_path / "venue-plan.toml"
     path.write_text(run("--example").stdout, encoding="utf-8")
     return path
 
 
-def example_plan() -> VenuePlan:
+def example_plan():
     return read_plan("example", EXAMPLE.encode()).draft.plan()
 
 
-def test_example_runs_and_shows_table_plot_and_words(example: Path) -> None:
-    done = run(str(example), *FEW)
-    assert (done.exit_code, done.stderr) == (0, "")
-    for piece in (
+def test_example_prints_table_plot_and_explanation(example):
+    result = run(str(example), *FEW)
+    assert (result.exit_code, result.stderr) == (0, "")
+    for phrase in (
         "by every reader",
         "on a second device",
         "clone refused at both bars",
         "What dominates is",
         "now p50",
     ):
-        assert piece in done.stdout
-    assert re.search("[⠁-⣿]{3}", done.stdout), "a line of the plot"
-    assert max(len(line.rstrip()) for line in done.stdout.splitlines()) <= 80
+        assert phrase in result.stdout
+    assert re.search("[⠁-⣿]{3}", result.stdout), "a line of the plot"
+    assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
 
-def test_same_venue_by_options_gives_the_same_figures(example: Path) -> None:
+def test_same_venue_by_options_gives_the_same_figures(example):
     by_options = """
         --balance 60 --per-tap-cap 20 --sale 8.50 --sales-per-reader-minute 1.5 --pace 1m --travel 5m --gateway gate
         --zone main=18 --zone food=10 --zone forest=6 --zone gate=4 --outage main=6m/40m --blackout food=2m/4h
@@ -89,11 +90,11 @@ def test_same_venue_by_options_gives_the_same_figures(example: Path) -> None:
     ],
 )
 @pytest.mark.full
-def test_option_overrides_the_file(example: Path, options: tuple[str, str]) -> None:
+def test_option_overrides_the_file(example, options):
     assert figures(str(example), *options) != figures(str(example))
 
 
-def test_infinite_delay_is_null_in_json_and_explained_in_text() -> None:
+def test_infinite_delay_is_null_in_json_and_explained_in_text():
     apart = ("--zone", "north=1", "--zone", "south=1")
     found = figures(*apart)
     assert found["clones"]["overall"]["every_reader"]["p50"] == {"seconds": None, "never": True}
@@ -104,17 +105,17 @@ def test_infinite_delay_is_null_in_json_and_explained_in_text() -> None:
     assert "100 % of the taps are never at a gateway, unless a courier is added." in shown
 
 
-def test_json_is_the_only_output(example: Path) -> None:
+def test_json_is_the_only_output(example):
     found = figures(str(example))
     assert (found["format"], found["seed"], found["samples"], found["currency"]) == ("tapmesh-plan/1", 1, 40, "EUR")
     assert found["clones"]["overall"]["every_reader"]["p99"]["never"] is False
     assert found["best_change"] in {change["what"] for change in found["changes"]}
 
 
-def test_plot_file_holds_the_three_curves_and_loads_nothing(example: Path, tmp_path: Path) -> None:
+def test_plot_file_is_reproducible_and_self_contained(example, tmp_path):
     plot = tmp_path / "plan.svg"
-    done = run(str(example), *FEW, "--plot", str(plot))
-    assert done.exit_code == 0, done.output
+    result = run(str(example), *FEW, "--plot", str(plot))
+    assert result.exit_code == 0, result.output
     svg = plot.read_text(encoding="utf-8")
     assert run(str(example), *FEW, "--plot", str(plot)).exit_code == 0
     assert plot.read_text(encoding="utf-8") == svg
@@ -123,18 +124,16 @@ def test_plot_file_holds_the_three_curves_and_loads_nothing(example: Path, tmp_p
     assert not re.search(r"<script|<!--|href|@import|url\(|20\d\d-", svg)
 
 
-@pytest.mark.parametrize(("force", "has"), [("1", True), ("0", False)])
-def test_curves_have_letters_and_on_a_terminal_with_colours_also_those(
-    monkeypatch: pytest.MonkeyPatch, force: str, has: bool
-) -> None:
+@pytest.mark.parametrize(("force", "coloured"), [("1", True), ("0", False)])
+def test_curves_have_letters_and_optional_colours(monkeypatch, force, coloured):
     monkeypatch.setenv("FORCE_COLOR", force)
     monkeypatch.delenv("NO_COLOR", raising=False)
-    drawn = terminal_plot(analyse_plan(example_plan(), 1, 20), 80, colours=has)
-    assert ("\x1b[36m" in drawn) is has
+    drawn = terminal_plot(analyse_plan(example_plan(), 1, 20), 80, colours=coloured)
+    assert ("\x1b[36m" in drawn) is coloured
     assert all(f"{letter} " in drawn for letter in "beg")
 
 
-def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
+def test_plot_is_omitted_if_the_encoding_lacks_braille():
     written = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
     show(analyse_plan(example_plan(), 1, 20), Console(file=written, width=80))
     written.seek(0)
@@ -145,7 +144,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
 
 
 @pytest.mark.parametrize(
-    ("written", "instead", "said"),
+    ("written", "replacement", "message"),
     [
         ("readers = 18", 'readers = "18"', "line 18: readers must be a whole number"),
         ("readers = 18", "readers = -1", "line 18: zone 'main' has -1 readers"),
@@ -176,19 +175,15 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
         ("[money] ", "[mony]  ", "'mony' is not a key (did you mean 'money'?)"),
     ],
 )
-def test_mistake_in_the_file_gets_its_line_and_what_to_write(
-    tmp_path: Path, written: str, instead: str, said: str
-) -> None:
+def test_file_error_has_line_number_and_advice(tmp_path, written, replacement, message):
     assert written in EXAMPLE
     path = tmp_path / "plan.toml"
-    path.write_text(EXAMPLE.replace(written, instead, 1), encoding="utf-8")
-    done = run(str(path), *FEW)
-    assert done.exit_code == 2
-    assert said in " ".join(done.stderr.split())
+    path.write_text(EXAMPLE.replace(written, replacement, 1), encoding="utf-8")
+    assert message in error(str(path))
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         ((), "There is no venue to plan yet"),
         (("--zone", "main"), "--zone: 'main' is incomplete: write --zone main=12"),
@@ -207,65 +202,63 @@ def test_mistake_in_the_file_gets_its_line_and_what_to_write(
         (("nowhere.toml",), "cannot be read from nowhere.toml"),
     ],
 )
-def test_mistake_in_an_option_is_named_with_what_to_write(arguments: tuple[str, ...], said: str) -> None:
-    done = run(*arguments, *FEW)
-    assert done.exit_code == 2
-    assert said in " ".join(done.stderr.split())
+def test_option_error_has_advice(arguments, message):
+    assert message in error(*arguments)
 
 
-def test_option_that_breaks_the_plan_is_not_blamed_on_the_file(example: Path) -> None:
-    done = run(str(example), "--courier", "main,nowhere:20m")
-    assert done.exit_code == 2
-    assert "there is no zone 'nowhere' for this courier" in " ".join(done.stderr.split())
-    assert "line" not in done.stderr
+def test_option_that_breaks_the_plan_is_not_blamed_on_the_file(example):
+    result = run(str(example), "--courier", "main,nowhere:20m")
+    assert result.exit_code == 2
+    assert "there is no zone 'nowhere' for this courier" in " ".join(result.stderr.split())
+    assert "line" not in result.stderr
 
 
-def test_option_error_is_reported_even_if_the_file_is_also_invalid(tmp_path: Path) -> None:
+def test_option_error_is_reported_even_if_the_file_is_also_invalid(tmp_path):
     path = tmp_path / "plan.toml"
     path.write_text(EXAMPLE.replace('"forest", "gate"]', '"forst", "gate"]'), encoding="utf-8")
     assert "'forst'" in run(str(path), *FEW).stderr
     assert run(str(path), *FEW, "--courier", "main,gate:20m").exit_code == 0
-    done = run(str(path), *FEW, "--courier", "main,nowhere:20m")
-    assert "'nowhere'" in done.stderr
-    assert "forst" not in done.stderr
+    result = run(str(path), *FEW, "--courier", "main,nowhere:20m")
+    assert "'nowhere'" in result.stderr
+    assert "forst" not in result.stderr
 
 
-def test_suspicious_plans_get_a_warning() -> None:
+def test_suspicious_plans_get_a_warning():
     alone = PlanDraft(zones=example_plan().zones, networks=(("food", "main"),)).plan()
-    said = " ".join(warnings(alone))
-    assert "The network food,main has no gateway" in said
-    assert "No network or courier reaches forest, gate" in said
+    message = " ".join(warnings(alone))
+    assert "The network food,main has no gateway" in message
+    assert "No network or courier reaches forest, gate" in message
     assert warnings(example_plan()) == []
 
 
-def test_rounds_and_outages_are_read_with_their_times() -> None:
+def test_routes_and_outages_are_parsed():
     assert parse_courier("main,gate:20m") == CourierRoute(("main", "gate"), 1200.0, 60.0)
     assert parse_courier("main, gate:20m/90s") == CourierRoute(("main", "gate"), 1200.0, 90.0)
     assert parse_courier("any:5m/1m") == CourierRoute((), 300.0, 60.0)
     assert parse_outage("6m / 40m") == OutagePattern(360.0, 2400.0)
 
 
-def test_random_courier_route_parses_the_same_from_file_and_option(tmp_path: Path) -> None:
+def test_random_courier_route_parses_the_same_from_file_and_option(tmp_path):
     path = tmp_path / "plan.toml"
     path.write_text(EXAMPLE.replace('["main", "forest", "gate"]', '"any"').replace('"20m"', '"5m"'), encoding="utf-8")
     found = figures(str(path))
     assert found == figures(str(path), "--courier", "any:5m/1m")
     assert any("any:3m45s instead of 5m" in change["what"] for change in found["changes"])
-    said = run(str(path), "--courier", "any:1m/2m").stderr
-    assert "who changes zone every 1m cannot stay 2m in each" in " ".join(said.split())
+    message = run(str(path), "--courier", "any:1m/2m").stderr
+    assert "who changes zone every 1m cannot stay 2m in each" in " ".join(message.split())
 
 
 # -- The page ----------------------------------------------------------------------------------------------------------
 
 
-def test_page_states_the_constants_of_the_model() -> None:
+def test_page_states_the_constants_of_the_model():
     text = " ".join(PAGE.read_text(encoding="utf-8").split())
     assert f"{GOSSIP_S:g} s for each step" in text
     assert f"{CONTACT_SETUP_S:g} s from being in reach" in text
 
 
 @pytest.mark.full
-def test_page_shows_what_the_example_prints_and_knows_every_option(example: Path) -> None:
+def test_manual_has_the_example_output_and_every_option(example):
     text = PAGE.read_text(encoding="utf-8")
     shown = re.search(r"```text\n(.*?)```", text, re.DOTALL)
     assert shown is not None
@@ -275,11 +268,11 @@ def test_page_shows_what_the_example_prints_and_knows_every_option(example: Path
     assert [option.opts[0] for option in options if option.opts[0] not in text] == []
 
 
-def _lines(text: str) -> list[str]:
+def _lines(text):
     return [line.rstrip() for line in text.strip().splitlines()]
 
 
-def test_every_paragraph_of_words_ends_as_a_sentence() -> None:
+def test_explanation_consists_of_complete_sentences():
     words = explain(analyse_plan(example_plan(), 3, 50))
     assert len(words) >= 4
     assert all(paragraph.endswith((".", ".)")) for paragraph in words)

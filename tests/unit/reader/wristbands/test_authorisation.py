@@ -85,7 +85,7 @@ def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_li
     assert greens(does(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
     (red,) = reds(does(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
-    assert "Hand nothing out" in red.refusal.staff and "or the till" not in red.refusal.attendee
+    assert "Hand nothing out" in red.refusal.staff and "till" not in red.refusal.attendee
 
 
 # -- Caps --------------------------------------------------------------------------------------------------------------

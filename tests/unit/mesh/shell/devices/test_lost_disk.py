@@ -1,9 +1,5 @@
 """The report about a lost device lists every kind of loss with its amount."""
 
-from __future__ import annotations
-
-from typing import Final
-
 import pytest
 
 from mesh.commands.history import history_lines
@@ -22,19 +18,19 @@ from mesh.views.wristbands.gaps import Gap
 from tests.factory import Venue
 
 pytestmark = pytest.mark.proves("B6")
-VENUE: Final = Venue("History")
-LOST: Final = VENUE.device("Bar B", Role.READER).certificate
+VENUE = Venue("History")
+LOST = VENUE.device("Bar B", Role.READER).certificate
 MONEY, GONE, OTHERS = (bytes([digit]) * 16 for digit in (1, 2, 3))
-CARD: Final = b"wristban"
-EURO: Final = Currency("EUR", 2)
-NOON_MS: Final = 1_780_000_000_000
+CARD = b"wristban"
+EURO = Currency("EUR", 2)
+NOON_MS = 1_780_000_000_000
 
 
-def shown(first: int, last: int, spent: int | None, credited: int | None, *, given_up: bool = False) -> WitnessedGap:
+def gap(first, last, spent, credited, *, given_up=False):
     return WitnessedGap(CARD, Gap(first, last, spent, credited), LOST.serial, EntryLocation(OTHERS, 7), given_up)
 
 
-def told(*, revoked: bool = False, bound: int | None = 4200, currency: Currency | None = EURO) -> str:
+def history_text(*, revoked=False, bound=4200, currency=EURO):
     recovered = RecoveryReport(
         devices=(LOST,),
         revoked=frozenset({LOST.serial}) if revoked else frozenset(),
@@ -44,18 +40,18 @@ def told(*, revoked: bool = False, bound: int | None = 4200, currency: Currency 
         ),
         held=(OperationTotal(Operation.TOP_UP, 1, 2000), OperationTotal(Operation.SALE, 3, 1950)),
         not_counted=(OperationTotal(Operation.SALE, 1, 650),),
-        shown=(shown(4, 4, 800, 0), shown(9, 9, None, None)),
-        together=(shown(5, 7, 900, 500),),
-        perhaps=(shown(11, 12, 300, 0),),
-        given_up=(shown(13, 13, 100, 0, given_up=True),),
+        shown=(gap(4, 4, 800, 0), gap(9, 9, None, None)),
+        together=(gap(5, 7, 900, 500),),
+        perhaps=(gap(11, 12, 300, 0),),
+        given_up=(gap(13, 13, 100, 0, given_up=True),),
         hearsay=(UnverifiedRecord(CARD, EntryLocation(OTHERS, 9)),),
         unseen_sales_minor_max=bound,
     )
     return "\n".join(history_lines(LostDeviceHistory("Bar B", recovered, currency, {OTHERS: "Bar A"}, [])))
 
 
-def test_every_kind_of_loss_is_named_with_its_amount() -> None:
-    text = told()
+def test_every_kind_of_loss_is_named_with_its_amount():
+    text = history_text()
     for line in (
         f"'Bar B', fingerprint {LOST.fingerprint}\n",
         "money: 5 of 8 known entries, 2026-05-28 20:26 UTC to 2026-05-28 20:27 UTC by its clock",
@@ -80,13 +76,13 @@ def test_every_kind_of_loss_is_named_with_its_amount() -> None:
     assert "anyone with its disk" not in text
 
 
-def test_seals_of_a_revoked_device_come_with_a_warning() -> None:
-    text = told(revoked=True)
+def test_records_of_a_revoked_device_come_with_a_warning():
+    text = history_text(revoked=True)
     assert f"{LOST.fingerprint}, REVOKED" in text
     assert "anyone with its disk could forge these records" in text
 
 
-def test_unknown_bound_and_currency_are_reported() -> None:
-    text = told(bound=None, currency=None)
+def test_unknown_bound_and_currency_are_reported():
+    text = history_text(bound=None, currency=None)
     assert "Their amount is unbounded, because the device could raise balances" in text
     assert "spent 800 minor units" in text

@@ -1,7 +1,5 @@
 """PKCS #11 logic that needs no token: URIs, PIN lockout protection and error messages."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path
@@ -40,11 +38,11 @@ FILES = TEXT.map(lambda name: Path("/") / name.replace("/", "_").replace(".", "_
         pin_source=st.none() | FILES,
     )
 )
-def test_uri_round_trips(uri: TokenUri) -> None:
+def test_uri_round_trips(uri):
     assert parse_token_uri(str(uri)) == uri
 
 
-def test_handwritten_uri_is_parsed() -> None:
+def test_handwritten_uri_is_parsed():
     uri = parse_token_uri(f"PKCS11:token=bar%20a;type=private?{MODULE}&pin-source=file:///etc/tapmesh/pin")
     assert uri == URI and uri.display_name == "the token 'bar a'"
 
@@ -71,20 +69,18 @@ def test_handwritten_uri_is_parsed() -> None:
         (f"pkcs11:token=a?{MODULE}&pin-value=1234", "must not contain a PIN"),
     ],
 )
-def test_invalid_uri_is_refused(text: str, complaint: str) -> None:
+def test_invalid_uri_is_refused(text, complaint):
     with pytest.raises(BadTokenUri, match=complaint) as refused:
         parse_token_uri(text)
     assert "1234" not in str(refused.value)
 
 
 @pytest.mark.parametrize("flag", [TokenFlag.USER_PIN_FINAL_TRY, TokenFlag.USER_PIN_LOCKED])
-def test_final_pin_attempt_is_never_used(flag: TokenFlag) -> None:
+def test_final_pin_attempt_is_never_used(flag):
+    after_one_failure = TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW
+    pkcs11.require_pin_may_be_tried(URI, after_one_failure)
     with pytest.raises(pkcs11.TokenLocked, match="Nothing was signed"):
-        pkcs11.require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW | flag)
-
-
-def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
-    pkcs11.require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW)
+        pkcs11.require_pin_may_be_tried(URI, after_one_failure | flag)
 
 
 @pytest.mark.parametrize(
@@ -101,9 +97,7 @@ def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
         (errors.PKCS11Error("OS exception while loading"), pkcs11.TokenUnavailable, "libsofthsm2.so"),
     ],
 )
-def test_token_errors_are_translated_into_advice(
-    error: errors.PKCS11Error, kind: type[pkcs11.TokenUnavailable], advice: str
-) -> None:
+def test_token_errors_are_translated_into_advice(error, kind, advice):
     explained = pkcs11._translate_error(URI, error)
     assert type(explained) is kind
     for part in (advice, "the token 'bar a'", "Nothing was signed", "interrupted tap is recovered"):
@@ -111,19 +105,19 @@ def test_token_errors_are_translated_into_advice(
 
 
 class FaultyToken(SignMixin):
-    """A token that signs rightly for a while; then one bit of what it returns is wrong."""
+    """A token that returns `valid` correct signatures, then flips one bit in each."""
 
-    def __init__(self, right: int) -> None:
-        self.key, self.right = SigningKey(bytes(32)), right
+    def __init__(self, valid):
+        self.key, self.valid = SigningKey(bytes(32)), valid
 
-    def _sign(self, data: bytes, *_arguments: object, **_options: object) -> bytes:
-        self.right -= 1
+    def _sign(self, data, *_arguments, **_options):
+        self.valid -= 1
         signature = self.key.sign(data).signature
-        return signature if self.right >= 0 else signature[:-1] + bytes([signature[-1] ^ 1])
+        return signature if self.valid >= 0 else signature[:-1] + bytes([signature[-1] ^ 1])
 
 
-def test_faulty_signature_never_leaves_the_token_because_in_a_log_it_would_convict_its_author() -> None:
-    token = FaultyToken(right=2)
+def test_faulty_signature_is_never_returned():
+    token = FaultyToken(valid=2)
     public_key = bytes(token.key.verify_key)
     key = pkcs11.TokenKey(URI, token, public_key)
     VerifyKey(public_key).verify(b"a sale", key.sign(b"a sale"))
@@ -132,40 +126,39 @@ def test_faulty_signature_never_leaves_the_token_because_in_a_log_it_would_convi
 
 
 @pytest.mark.parametrize("signature", [b"", bytes(63), bytes(65), bytes(200)], ids=len)
-def test_answer_of_another_length_is_a_wrong_signature(signature: bytes) -> None:
-    token = FaultyToken(right=1)
+def test_signature_of_the_wrong_length_is_rejected(signature):
+    token = FaultyToken(valid=1)
     key = pkcs11.TokenKey(URI, token, bytes(token.key.verify_key))
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(FaultyToken, "_sign", lambda *_arguments, **_options: signature)
-        with pytest.raises(pkcs11.WrongSignature):
-            key.sign(b"a sale")
-
-
-def test_mismatched_public_key_is_detected_on_opening() -> None:
+    token._sign = lambda *_arguments, **_options: signature
     with pytest.raises(pkcs11.WrongSignature):
-        pkcs11.TokenKey(URI, FaultyToken(right=9), bytes(SigningKey(bytes([1]) * 32).verify_key))
+        key.sign(b"a sale")
 
 
-def test_public_key_is_read_wrapped_and_bare() -> None:
+def test_mismatched_public_key_is_detected_on_opening():
+    with pytest.raises(pkcs11.WrongSignature):
+        pkcs11.TokenKey(URI, FaultyToken(valid=9), bytes(SigningKey(bytes([1]) * 32).verify_key))
+
+
+def test_public_key_is_read_wrapped_and_bare():
     key = bytes(range(32))
     assert pkcs11._public_key(URI, key) == pkcs11._public_key(URI, b"\x04\x20" + key) == key
 
 
 @pytest.mark.parametrize("point", [b"", bytes(31), bytes(33), b"\x04\x21" + bytes(32), bytes(34), None, 7])
-def test_public_key_in_another_form_is_refused(point: object) -> None:
+def test_public_key_in_another_form_is_refused(point):
     with pytest.raises(pkcs11.TokenUnsupported):
         pkcs11._public_key(URI, point)
 
 
-def test_device_that_names_a_file_and_a_token_is_not_guessed(tmp_path: Path) -> None:
+def test_device_with_both_a_key_file_and_a_token_is_refused(tmp_path):
     bar = enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "bar", "Bar", Role.READER)
     (bar.directory / "log.pkcs11").write_text(str(URI), encoding="utf-8")
     with pytest.raises(TwoLogKeys, match="Nothing was signed"):
         load_identity(bar.directory)
 
 
-def test_uri_file_writable_by_others_is_refused(tmp_path: Path) -> None:
-    """It names a library that would run as this device."""
+def test_uri_file_writable_by_others_is_refused(tmp_path):
+    """The URI names a library that would be loaded into the device's process."""
     bar = enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "bar", "Bar", Role.READER)
     (bar.directory / "log.key").unlink()
     (bar.directory / "log.pkcs11").write_text(str(URI), encoding="utf-8")
@@ -186,7 +179,7 @@ except TokenLibraryMissing as error:
 """
 
 
-def test_machine_without_the_library_says_how_to_get_it(tmp_path: Path) -> None:
+def test_machine_without_the_library_says_how_to_get_it(tmp_path):
     (tmp_path / "log.pkcs11").touch(mode=0o600)
     (tmp_path / "log.pkcs11").write_text(str(URI), encoding="utf-8")
     command = [sys.executable, "-c", WITHOUT_LIBRARY, str(tmp_path)]

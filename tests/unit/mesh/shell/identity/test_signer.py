@@ -1,7 +1,5 @@
 """No caller, thread, copy or child process can make a key sign two entries with one seq."""
 
-from __future__ import annotations
-
 import ast
 import copy
 import pickle
@@ -9,10 +7,9 @@ import subprocess
 import sys
 import threading
 from collections import Counter
-from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import cast
 
 import pytest
 from hypothesis import example, given
@@ -43,79 +40,73 @@ SALE, GENESIS = int(Kind.TAP), int(Kind.GENESIS)
 
 
 class TokenGone(LocalError):
-    """What a key says that cannot be used any more."""
+    """The key is no longer usable."""
 
 
 class WatchedKey:
-    """A real key that keeps every message it ever signed, and fails when told to: after signing, the worst moment."""
+    """A real key that records every message, and can fail after signing it."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self._key = FileKey(bytes(32))
+        self.public_key = self._key.public_key
         self.signed: list[bytes] = []
         self.fails = False
         self.answer: bytes | None = None
 
-    @property
-    def public_key(self) -> bytes:
-        return self._key.public_key
-
-    def sign(self, message: bytes) -> bytes:
+    def sign(self, message):
         self.signed.append(message)
         if self.fails:
             raise TokenGone("gone")
         return self._key.sign(message) if self.answer is None else self.answer
 
     @property
-    def entries_at(self) -> Counter[tuple[bytes, int]]:
-        """How often each (log id, seq) was signed; seq 0 names its log by its own bytes, so it is left out."""
-        places: Counter[tuple[bytes, int]] = Counter()
+    def entries_at(self):
+        """The signature count per (log id, seq). Genesis entries have no log id and are omitted."""
+        counts: Counter[tuple[bytes, int]] = Counter()
         for message in self.signed:
             if message.startswith(SIGNATURE_DOMAIN):
                 entry = decode_entry(message[len(SIGNATURE_DOMAIN) :] + bytes(SIGNATURE_BYTES))
                 if entry.seq:
-                    places[entry.log_id, entry.seq] += 1
-        return places
+                    counts[entry.log_id, entry.seq] += 1
+        return counts
 
 
 class Caller:
-    """Someone who uses one signer; keeps the entries it got, by log."""
+    """A signer's client, which collects the signed entries by log."""
 
-    def __init__(self, signer: LogSigner) -> None:
+    def __init__(self, signer):
         self.signer = signer
         self.logs: dict[bytes, list[bytes]] = {}
         self.starts = 0
 
-    def open(self, nonce: bytes = b"") -> bytes:
+    def open(self, nonce=b""):
         entry = self.signer.sign_entry(log_id=b"", seq=0, prev=NO_PREV, time_ms=0, kind=GENESIS, body=nonce)
         log_id = entry_id(entry)[:LOG_ID_BYTES]
         self.logs[log_id] = [entry]
         return log_id
 
-    def append(self, log_id: bytes, body: bytes = b"") -> bytes:
+    def append(self, log_id, body=b""):
         log = self.logs[log_id]
         entry = self.ask(log_id, len(log), entry_id(log[-1]), body)
         log.append(entry)
         return entry
 
-    def ask(self, log_id: bytes, seq: int, prev: bytes, body: bytes = b"", kind: int = SALE) -> bytes:
+    def ask(self, log_id, seq, prev, body=b"", kind=SALE):
         return self.signer.sign_entry(log_id=log_id, seq=seq, prev=prev, time_ms=1, kind=kind, body=body)
 
 
 @pytest.fixture
-def key() -> WatchedKey:
+def key():
     return WatchedKey()
 
 
 @pytest.fixture
-def caller(key: WatchedKey) -> Caller:
+def caller(key):
     return Caller(LogSigner(key))
 
 
-# -- What is signed ----------------------------------------------------------------------------------------------------
-
-
 @pytest.mark.proves("S1.11", "S1.21")
-def test_entries_of_a_log_are_signed_one_after_the_other(caller: Caller, key: WatchedKey) -> None:
+def test_entries_of_a_log_are_signed_one_after_the_other(caller, key):
     log_id = caller.open()
     entries = [caller.append(log_id, bytes([number])) for number in range(3)]
     for seq, entry in enumerate(entries, 1):
@@ -124,56 +115,55 @@ def test_entries_of_a_log_are_signed_one_after_the_other(caller: Caller, key: Wa
     assert caller.signer.next_seq(log_id) == 4
 
 
-def test_logs_of_several_lanes_are_remembered_apart(caller: Caller) -> None:
+def test_each_log_has_its_own_seq(caller):
     money, control = caller.open(b"money"), caller.open(b"control")
     for log_id in (money, money, control):
         caller.append(log_id)
     assert (caller.signer.next_seq(money), caller.signer.next_seq(control)) == (3, 2)
 
 
-# -- What is not ------------------------------------------------------------------------------------------------------
+# -- Refusals ----------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.proves("S1.3", "B2")
 @pytest.mark.parametrize("seq", [1, 2, 3])
-def test_seq_that_was_signed_is_never_signed_again(caller: Caller, key: WatchedKey, seq: int) -> None:
+def test_seq_that_was_signed_is_never_signed_again(caller, key, seq):
     log_id = caller.open()
     for _ in range(3):
         caller.append(log_id)
     prev = entry_id(caller.logs[log_id][seq - 1])
     before = len(key.signed)
     with pytest.raises(
-        signing.SeqAlreadySigned, match=r"untrusted.*Nothing was signed.*Start the program again"
+        signing.SeqAlreadySigned, match=r"untrusted.*Nothing was signed.*Restart the program"
     ) as refused:
         caller.ask(log_id, seq, prev, b"another sale")
     assert len(key.signed) == before and f"seq {seq} " in str(refused.value)
     caller.append(log_id)
 
 
-def test_same_entry_is_not_signed_twice_either(caller: Caller) -> None:
+@pytest.mark.parametrize(
+    ("signed", "seq", "body", "kind", "error", "message"),
+    [
+        (1, 1, b"a sale", SALE, signing.SeqAlreadySigned, None),
+        (0, 2, b"", SALE, signing.SeqSkipped, None),
+        (1, 2, b"", SALE, signing.NotTheLastEntry, "all later entries would be invalid"),
+        (0, 1, b"", GENESIS, signing.NoGenesis, None),
+        (0, 1, bytes(ENTRY_BODY_BYTES_MAX + 1), SALE, BadField, None),
+    ],
+    ids=["identical entry", "skipped seq", "stale parent", "second genesis", "oversized body"],
+)
+def test_refused_entry_consumes_no_seq(caller, *, signed, seq, body, kind, error, message):
     log_id = caller.open()
-    caller.append(log_id, b"a sale")
-    with pytest.raises(signing.SeqAlreadySigned):
-        caller.ask(log_id, 1, entry_id(caller.logs[log_id][0]), b"a sale")
-
-
-def test_skipped_seq_is_refused_and_leaves_no_gap(caller: Caller) -> None:
-    log_id = caller.open()
-    with pytest.raises(signing.SeqSkipped):
-        caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
-    assert decode_entry(caller.append(log_id)).seq == 1
-
-
-def test_entry_after_another_than_the_last_is_refused(caller: Caller) -> None:
-    log_id = caller.open()
-    caller.append(log_id)
-    with pytest.raises(signing.NotTheLastEntry, match="all later entries would be invalid"):
-        caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
+    for _ in range(signed):
+        caller.append(log_id, b"a sale")
+    with pytest.raises(error, match=message):
+        caller.ask(log_id, seq, entry_id(caller.logs[log_id][0]), body, kind)
+    assert decode_entry(caller.append(log_id)).seq == signed + 1
 
 
 @pytest.mark.proves("S1.3")
-def test_log_of_an_earlier_start_is_never_continued(caller: Caller, key: WatchedKey) -> None:
-    """A restored backup, a second process, a copied directory: they have the key, and not the memory."""
+def test_log_of_an_earlier_start_is_never_continued(caller, key):
+    """A restored backup, a second process or a copied directory has the key but not the signer's state."""
     log_id = caller.open()
     caller.append(log_id)
     restarted = Caller(LogSigner(key))
@@ -186,40 +176,24 @@ def test_log_of_an_earlier_start_is_never_continued(caller: Caller, key: Watched
 @pytest.mark.parametrize(
     "deviation", [{"kind": SALE}, {"prev": b"\x01" * 32}, {"log_id": bytes(16)}], ids=["kind", "prev", "log id"]
 )
-def test_entry_0_is_a_genesis_or_nothing(caller: Caller, key: WatchedKey, deviation: dict[str, object]) -> None:
+def test_entry_0_must_be_a_genesis(caller, key, deviation):
     fields = {"log_id": b"", "seq": 0, "prev": NO_PREV, "time_ms": 0, "kind": GENESIS, "body": b"", **deviation}
     with pytest.raises((signing.NoGenesis, BadField)):
-        caller.signer.sign_entry(**fields)  # type: ignore[arg-type]
+        caller.signer.sign_entry(**fields)
     assert key.signed == []
 
 
-def test_genesis_stands_only_at_the_beginning(caller: Caller) -> None:
-    log_id = caller.open()
-    with pytest.raises(signing.NoGenesis):
-        caller.ask(log_id, 1, entry_id(caller.logs[log_id][0]), kind=GENESIS)
-    caller.append(log_id)
-
-
-def test_program_that_opens_logs_without_end_is_stopped(caller: Caller) -> None:
+def test_number_of_open_logs_is_limited(caller):
     for number in range(LOGS_PER_SIGNER_MAX):
         caller.open(number.to_bytes(2, "big"))
     with pytest.raises(signing.TooManyOpenLogs):
         caller.open(b"one more")
 
 
-def test_entry_that_could_not_exist_spends_no_seq(caller: Caller, key: WatchedKey) -> None:
-    log_id = caller.open()
-    with pytest.raises(BadField):
-        caller.append(log_id, bytes(ENTRY_BODY_BYTES_MAX + 1))
-    assert decode_entry(caller.append(log_id)).seq == 1
+# -- Key failures ------------------------------------------------------------------------------------------------------
 
 
-# -- A key that fails -------------------------------------------------------------------------------------------------
-
-
-def test_seq_whose_signing_failed_is_spent_because_a_signature_may_have_been_made(
-    caller: Caller, key: WatchedKey
-) -> None:
+def test_failed_signing_closes_the_log(caller, key):
     log_id = caller.open()
     key.fails = True
     with pytest.raises(TokenGone):
@@ -232,7 +206,7 @@ def test_seq_whose_signing_failed_is_spent_because_a_signature_may_have_been_mad
 
 
 @pytest.mark.parametrize("answer", [b"", bytes(SIGNATURE_BYTES - 1), bytes(SIGNATURE_BYTES + 1)], ids=len)
-def test_malformed_signature_is_rejected(caller: Caller, key: WatchedKey, answer: bytes) -> None:
+def test_malformed_signature_is_rejected(caller, key, answer):
     log_id = caller.open()
     key.answer = answer
     with pytest.raises(KeyFailed, match="nothing was signed"):
@@ -241,11 +215,11 @@ def test_malformed_signature_is_rejected(caller: Caller, key: WatchedKey, answer
         caller.signer.sign(signing.Domain.CARD, b"a record")
 
 
-# -- Everything else that the key signs --------------------------------------------------------------------------------
+# -- Signed statements -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("domain", list(signing.Domain))
-def test_statement_is_signed_under_its_domain(caller: Caller, key: WatchedKey, domain: signing.Domain) -> None:
+def test_statement_is_signed_under_its_domain(caller, key, domain):
     signature = caller.signer.sign(domain, b"message")
     VerifyKey(key.public_key).verify(domain.value + b"message", signature)
 
@@ -262,19 +236,19 @@ def test_statement_is_signed_under_its_domain(caller: Caller, key: WatchedKey, d
         (None, b"record"),
     ],
 )
-def test_no_entry_is_signed_as_something_else(caller: Caller, key: WatchedKey, domain: object, message: bytes) -> None:
+def test_entry_cannot_be_signed_as_a_statement(caller, key, domain, message):
     with pytest.raises(signing.NotAStatement, match="Nothing was signed"):
-        caller.signer.sign(cast(signing.Domain, domain), message)
+        caller.signer.sign(domain, message)
     assert key.signed == []
 
 
-def test_no_domain_is_a_prefix_of_another() -> None:
+def test_no_domain_is_a_prefix_of_another():
     domains = [SIGNATURE_DOMAIN, *(domain.value for domain in signing.Domain)]
-    pairs = [(one, other) for one in domains for other in domains if one is not other]
-    assert len(set(domains)) == len(domains) and not any(other.startswith(one) for one, other in pairs)
+    pairs = [(first, other) for first in domains for other in domains if first is not other]
+    assert len(set(domains)) == len(domains) and not any(other.startswith(first) for first, other in pairs)
 
 
-# -- Whatever the caller does ------------------------------------------------------------------------------------------
+# -- Arbitrary callers -------------------------------------------------------------------------------------------------
 
 BODIES = st.binary(max_size=2)
 CALLS = st.one_of(
@@ -288,11 +262,11 @@ CALLS = st.one_of(
 )
 
 
-def call(caller: Caller, key: WatchedKey, step: tuple[object, ...], log_id: bytes) -> None:
+def call(caller, key, step, log_id):
     log = caller.logs.get(log_id, [bytes(100)])
     match step:
         case ("open", bytes(body)):
-            # Between starts the nonce of a genesis is another; a caller that repeats it is the signer's to stop.
+            # The genesis nonce differs between starts; within one start, the signer must reject a repeat.
             caller.open(bytes([caller.starts]) + body)
         case ("append", bytes(body)):
             caller.append(log_id, body)
@@ -305,7 +279,7 @@ def call(caller: Caller, key: WatchedKey, step: tuple[object, ...], log_id: byte
             prev = entry_id(log[-1])
             entry = encode_payload(log_id=bytes(16), seq=seq, prev=prev, time_ms=0, kind=SALE, body=body)
             message = entry if domain != b"" else SIGNATURE_DOMAIN + entry
-            caller.signer.sign(cast(signing.Domain, domain), message)
+            caller.signer.sign(domain, message)
         case ("fails", bool(fails)):
             key.fails = fails
         case _:
@@ -313,7 +287,7 @@ def call(caller: Caller, key: WatchedKey, step: tuple[object, ...], log_id: byte
             caller.starts += 1
 
 
-def test_same_genesis_opens_no_log_a_second_time(caller: Caller, key: WatchedKey) -> None:
+def test_same_genesis_opens_no_log_a_second_time(caller, key):
     log_id = caller.open(b"nonce")
     caller.append(log_id)
     with pytest.raises(signing.SeqAlreadySigned, match="again with the same genesis"):
@@ -326,7 +300,7 @@ def test_same_genesis_opens_no_log_a_second_time(caller: Caller, key: WatchedKey
 @pytest.mark.proves("S1.3", "B2")
 @example(steps=[(("open", b""), 0), (("append", b""), 1), (("open", b""), 0), (("append", b""), 1)])
 @given(steps=st.lists(st.tuples(CALLS, st.integers(0, 2)), max_size=40))
-def test_no_sequence_of_calls_makes_this_key_sign_a_fork(steps: list[tuple[tuple[object, ...], int]]) -> None:
+def test_no_sequence_of_calls_makes_this_key_sign_a_fork(steps):
     """The oracle is the key itself: every message it ever signed, also those whose signature was never returned."""
     key = WatchedKey()
     caller = Caller(LogSigner(key))
@@ -339,13 +313,13 @@ def test_no_sequence_of_calls_makes_this_key_sign_a_fork(steps: list[tuple[tuple
         assert {log_id for log_id, _ in key.entries_at} <= caller.logs.keys(), "an entry was signed as something else"
 
 
-def test_threads_that_ask_for_one_seq_get_it_once(caller: Caller, key: WatchedKey) -> None:
+def test_concurrent_requests_sign_a_seq_once(caller, key):
     log_id = caller.open()
     prev = entry_id(caller.logs[log_id][0])
     barrier = threading.Barrier(8)
     outcomes: list[str] = []
 
-    def ask(number: int) -> None:
+    def ask(number):
         barrier.wait()
         try:
             caller.ask(log_id, 1, prev, bytes([number]))
@@ -353,16 +327,13 @@ def test_threads_that_ask_for_one_seq_get_it_once(caller: Caller, key: WatchedKe
         except signing.SeqAlreadySigned:
             outcomes.append("refused")
 
-    threads = [threading.Thread(target=ask, args=(number,)) for number in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(ask, range(8)))
     assert sorted(outcomes) == ["refused"] * 7 + ["signed"]
     assert key.entries_at == {(log_id, 1): 1}
 
 
-def test_signer_cannot_be_copied_together_with_what_it_remembers(caller: Caller) -> None:
+def test_signer_cannot_be_copied(caller):
     for duplicate in (copy.copy, copy.deepcopy, pickle.dumps):
         with pytest.raises(TypeError, match="cannot be copied"):
             duplicate(caller.signer)
@@ -389,21 +360,19 @@ print(refused, os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 """
 
 
-def test_forked_child_signs_nothing_because_its_parent_goes_on() -> None:
+def test_forked_child_cannot_sign():
     # In a process of its own: pytest's has threads, and those do not survive a fork.
-    done = subprocess.run([sys.executable, "-c", FORKING], cwd=TREE, capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["0", "2"]
+    result = subprocess.run([sys.executable, "-c", FORKING], cwd=TREE, capture_output=True, text=True, check=True)
+    assert result.stdout.split() == ["0", "2"]
 
-
-# -- No other way ------------------------------------------------------------------------------------------------------
 
 ENTRY_SIGNING = {"sign_entry", "SIGNATURE_DOMAIN"}
 MAY_SIGN = {"mesh/core/entry.py", "mesh/core/signing.py"}
 GENERATED = ("mesh/bench/", "mesh/testing/")
-"""Made-up readers, whose keys are drawn on the spot; no device's key is ever there."""
+"""Packages that sign only with generated keys."""
 
 
-def importers(names: set[str]) -> Iterator[str]:
+def importers(names):
     """Files of the product that import one of these names from mesh.core.entry."""
     for package in ("mesh", "reader", "gateway"):
         for path in sorted((TREE / package).rglob("*.py")):
@@ -415,6 +384,6 @@ def importers(names: set[str]) -> Iterator[str]:
 
 
 @pytest.mark.full
-def test_nothing_in_the_product_signs_entries_but_the_signer() -> None:
+def test_nothing_in_the_product_signs_entries_but_the_signer():
     assert {path for path in importers(ENTRY_SIGNING) if not path.startswith(GENERATED)} <= MAY_SIGN
     assert ENTRY_VERSION == 1, "a new version of the entry needs its domain here too"

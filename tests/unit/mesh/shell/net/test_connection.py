@@ -1,7 +1,5 @@
 """Connection errors are contained, while storage errors and cancellation propagate."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 
@@ -10,7 +8,7 @@ from mesh.shell.net.connection import ConnectionGuard
 
 
 @pytest.mark.parametrize(
-    ("error", "told"),
+    ("error", "expected"),
     [
         (PeerError("a frame that is too long"), ["a frame that is too long"]),
         (ValueError("\x1b[2J"), [r"ValueError('\x1b[2J')"]),
@@ -19,15 +17,15 @@ from mesh.shell.net.connection import ConnectionGuard
         (ExceptionGroup("", [trio.BrokenResourceError(), ExceptionGroup("", [KeyError("x")])]), ["KeyError('x')"]),
     ],
 )
-def test_error_is_suppressed_and_reported_unless_it_is_a_disconnect(error: Exception, told: list[str]) -> None:
+def test_error_is_suppressed_and_reported_unless_it_is_a_disconnect(error, expected):
     lines: list[str] = []
     with ConnectionGuard(lines.append):
         raise error
-    assert len(lines) == len(told)
-    assert all(part in line and "\n" not in line for part, line in zip(told, lines, strict=True))
+    assert len(lines) == len(expected)
+    assert all(part in line and "\n" not in line for part, line in zip(expected, lines, strict=True))
 
 
-def test_storage_error_propagates_from_a_group() -> None:
+def test_storage_error_propagates_from_a_group():
     lines: list[str] = []
     with pytest.raises(ExceptionGroup) as raised, ConnectionGuard(lines.append):
         raise ExceptionGroup("", [ValueError("x"), StorageError("the disk failed")])
@@ -35,7 +33,7 @@ def test_storage_error_propagates_from_a_group() -> None:
     assert len(lines) == 1
 
 
-async def test_cancellation_propagates() -> None:
+async def test_cancellation_propagates():
     with trio.CancelScope() as scope:
         scope.cancel()
         with ConnectionGuard():

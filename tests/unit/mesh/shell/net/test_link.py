@@ -1,9 +1,5 @@
 """A link over an in-memory stream that fails on demand."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import trio
 import trio.testing
 
@@ -13,14 +9,14 @@ from mesh.shell.net.link import Link
 from tests.factory import Venue
 
 
-async def test_link_that_breaks_while_more_waits_to_be_sent_ends_alone(tmp_path: Path) -> None:
-    """Found by a seed of the simulated shell: the goodbye met the broken stream, and the whole program ended."""
+async def test_link_that_breaks_while_more_waits_to_be_sent_ends_alone(tmp_path):
+    """Regression test: sending Bye on the broken stream crashed the program."""
     venue = Venue()
     own, peer = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     here, _there = trio.testing.memory_stream_pair()
     link = Link(1, peer.certificate, True, here, trio.CancelScope())
 
-    async def break_off() -> None:
+    async def break_off():
         link.send(b"queued while the one before was under way")
         raise trio.BrokenResourceError("reset by the peer")
 

@@ -1,21 +1,15 @@
 """Mutual TLS 1.3 handshakes over loopback, including rejected peers."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import pytest
 import trio
 
-from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.shell.identity.keys import Identity
 from mesh.shell.net.tls import (
     HandshakeRefused,
     SilentDisconnect,
@@ -28,26 +22,24 @@ from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
 from tests.venue import enrol
 
-Outcome = DeviceCertificate | PeerError
-
 
 @pytest.fixture
-def bar_a(tmp_path: Path) -> Identity:
+def bar_a(tmp_path):
     return enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "a", "Bar A", Role.READER)
 
 
 @pytest.fixture
-def bar_b(tmp_path: Path, bar_a: Identity) -> Identity:
+def bar_b(tmp_path, bar_a):
     return enrol(open_authority(tmp_path / "authority"), tmp_path / "b", "Bar B", Role.READER, Role.TILL)
 
 
 @pytest.fixture
-def stranger(tmp_path: Path) -> Identity:
+def stranger(tmp_path):
     return enrol(create_authority(tmp_path / "other", "Riverside"), tmp_path / "s", "Bar B", Role.READER)
 
 
-async def _answer(stream: trio.SocketStream, identity: Identity, outcomes: trio.MemorySendChannel[Outcome]) -> None:
-    """Who connects is recorded, and greeted only when let in."""
+async def _serve(stream, identity, outcomes):
+    """Record the result of the handshake, and greet an accepted peer."""
     tls = trio.SSLStream(stream, server_context(identity), server_side=True)
     try:
         peer = await handshake(tls, identity.root)
@@ -63,22 +55,19 @@ async def _answer(stream: trio.SocketStream, identity: Identity, outcomes: trio.
 
 
 @asynccontextmanager
-async def _listening(identity: Identity) -> AsyncIterator[tuple[int, trio.MemoryReceiveChannel[Outcome]]]:
-    send, receive = trio.open_memory_channel[Outcome](10)
+async def _listening(identity):
+    send, receive = trio.open_memory_channel(10)
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-
-    async def handler(stream: trio.SocketStream) -> None:
-        await _answer(stream, identity, send)
 
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(trio.serve_listeners, handler, [listener])
+            nursery.start_soon(trio.serve_listeners, lambda stream: _serve(stream, identity, send), [listener])
             yield listener.socket.getsockname()[1], receive
             nursery.cancel_scope.cancel()
 
 
-async def _greeting(port: int, context: ssl.SSLContext) -> bytes:
-    """Connect, and return what the server said: nothing if it refused."""
+async def _greeting(port, context):
+    """Connect, and return the server's greeting, which is empty after a rejection."""
     tls = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", port), context)
     try:
         return bytes(await tls.receive_some(100))
@@ -88,7 +77,7 @@ async def _greeting(port: int, context: ssl.SSLContext) -> bytes:
         await trio.aclose_forcefully(tls)
 
 
-async def test_two_devices_of_a_venue_know_each_other_after_the_handshake(bar_a: Identity, bar_b: Identity) -> None:
+async def test_handshake_authenticates_both_devices(bar_a, bar_b):
     async with _listening(bar_a) as (port, outcomes):
         tls = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_b))
         seen_by_b = await handshake(tls, bar_b.root)
@@ -98,26 +87,26 @@ async def test_two_devices_of_a_venue_know_each_other_after_the_handshake(bar_a:
         await trio.aclose_forcefully(tls)
 
 
-async def test_port_check_is_distinguished_from_a_failed_handshake(bar_a: Identity) -> None:
+async def test_port_check_is_distinguished_from_a_failed_handshake(bar_a):
     async with _listening(bar_a) as (port, outcomes):
-        for said, expected in ((b"", SilentDisconnect), (b"\x16\x03\x01", HandshakeRefused)):
+        for sent, expected in ((b"", SilentDisconnect), (b"\x16\x03\x01", HandshakeRefused)):
             stream = await trio.open_tcp_stream("127.0.0.1", port)
-            await stream.send_all(said)
+            await stream.send_all(sent)
             await stream.aclose()
             assert type(await outcomes.receive()) is expected
 
 
 @pytest.mark.proves("M7")
-async def test_device_of_a_foreign_venue_is_not_let_in(bar_a: Identity, stranger: Identity) -> None:
-    reckless = client_context(stranger)
-    reckless.load_verify_locations(cadata=bar_a.root.der)
+async def test_device_of_a_foreign_venue_is_rejected(bar_a, stranger):
+    trusting = client_context(stranger)
+    trusting.load_verify_locations(cadata=bar_a.root.der)
     async with _listening(bar_a) as (port, outcomes):
-        assert await _greeting(port, reckless) == b""
+        assert await _greeting(port, trusting) == b""
         assert isinstance(await outcomes.receive(), HandshakeRefused)
 
 
 @pytest.mark.proves("M7")
-async def test_device_refuses_a_server_of_a_foreign_venue(bar_a: Identity, stranger: Identity) -> None:
+async def test_device_refuses_a_server_of_a_foreign_venue(bar_a, stranger):
     async with _listening(stranger) as (port, outcomes):
         tls = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_a))
         with pytest.raises(HandshakeRefused, match="not issued by this venue"):
@@ -126,7 +115,7 @@ async def test_device_refuses_a_server_of_a_foreign_venue(bar_a: Identity, stran
         assert isinstance(await outcomes.receive(), HandshakeRefused)
 
 
-def _without_certificate(bar: Identity) -> ssl.SSLContext:
+def _without_certificate(bar):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.load_verify_locations(cadata=bar.root.der)
@@ -134,7 +123,7 @@ def _without_certificate(bar: Identity) -> ssl.SSLContext:
     return context
 
 
-def _old_protocol(bar: Identity) -> ssl.SSLContext:
+def _old_protocol(bar):
     context = client_context(bar)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -143,16 +132,14 @@ def _old_protocol(bar: Identity) -> ssl.SSLContext:
 
 @pytest.mark.proves("M7")
 @pytest.mark.parametrize("make_context", [_without_certificate, _old_protocol])
-async def test_client_without_certificate_or_with_an_old_protocol_is_not_let_in(
-    bar_a: Identity, make_context: Callable[[Identity], ssl.SSLContext]
-) -> None:
+async def test_client_without_certificate_or_with_an_old_protocol_is_rejected(bar_a, make_context):
     async with _listening(bar_a) as (port, outcomes):
         assert await _greeting(port, make_context(bar_a)) == b""
         assert isinstance(await outcomes.receive(), HandshakeRefused)
 
 
 @pytest.mark.proves("M7")
-async def test_client_that_speaks_no_tls_is_not_let_in(bar_a: Identity) -> None:
+async def test_client_that_speaks_no_tls_is_rejected(bar_a):
     async with _listening(bar_a) as (port, outcomes):
         plain = await trio.open_tcp_stream("127.0.0.1", port)
         await plain.send_all(b"GET / HTTP/1.1\r\n\r\n")
@@ -161,13 +148,12 @@ async def test_client_that_speaks_no_tls_is_not_let_in(bar_a: Identity) -> None:
 
 
 @pytest.mark.proves("M7")
-async def test_revoked_device_cannot_come_back_by_resuming_its_session(bar_a: Identity, bar_b: Identity) -> None:
-    """trio hides sessions, so the client here is the standard library's, which would resume if it were let."""
+async def test_revoked_device_cannot_come_back_by_resuming_its_session(bar_a, bar_b):
+    """trio hides sessions, so the client here is the standard library's, which would resume if allowed."""
     async with _listening(bar_a) as (port, _outcomes):
         context = client_context(bar_b)
 
-        def connect(session: ssl.SSLSession | None) -> tuple[bool, bool]:
-
+        def connect(session):
             with (
                 socket.create_connection(("127.0.0.1", port), timeout=10) as plain,
                 context.wrap_socket(plain, session=session) as tls,
@@ -182,13 +168,13 @@ async def test_revoked_device_cannot_come_back_by_resuming_its_session(bar_a: Id
         assert (first, second) == ((False, False), (False, False))
 
 
-def test_link_key_that_others_can_read_opens_no_link(bar_a: Identity) -> None:
+def test_link_key_that_others_can_read_opens_no_link(bar_a):
     (bar_a.directory / "link.key").chmod(0o644)
     with pytest.raises(KeyFileExposed):
         server_context(bar_a)
 
 
-def _joined(server: Identity, client: Identity) -> tuple[ssl.SSLObject, ssl.SSLObject, ssl.MemoryBIO]:
+def _connected_pair(server, client):
     """Two ends in memory after their handshake; bytes put into the third reach the client."""
     to_client, to_server, out = ssl.MemoryBIO(), ssl.MemoryBIO(), ssl.MemoryBIO()
     one = server_context(server).wrap_bio(to_server, out, server_side=True)
@@ -204,22 +190,21 @@ def _joined(server: Identity, client: Identity) -> tuple[ssl.SSLObject, ssl.SSLO
     return one, other, to_client
 
 
-def test_one_read_takes_every_record_that_has_arrived(bar_a: Identity, bar_b: Identity) -> None:
-    _, client, _ = _joined(bar_a, bar_b)
+def test_one_read_takes_every_record_that_has_arrived(bar_a, bar_b):
+    _, client, _ = _connected_pair(bar_a, bar_b)
     assert client.read(7) == b"firstse"
     assert client.read(100) == b"cond"
     with pytest.raises(ssl.SSLWantReadError):
         client.read(100)
 
 
-@pytest.mark.parametrize("end", ["closed", "broken off", "forged"])
-def test_buffered_data_is_read_before_eof(bar_a: Identity, bar_b: Identity, end: str) -> None:
-    server, client, wire = _joined(bar_a, bar_b)
+@pytest.mark.parametrize("end", ["closed", "truncated", "forged"])
+def test_buffered_data_is_read_before_eof(bar_a, bar_b, end):
+    server, client, wire = _connected_pair(bar_a, bar_b)
     if end == "closed":
         with contextlib.suppress(ssl.SSLWantReadError):
             server.unwrap()
-        wire.write_eof()
-    elif end == "broken off":
+    if end != "forged":
         wire.write_eof()
     else:
         wire.write(b"\x17\x03\x03\x00\x20" + bytes(32))
@@ -228,6 +213,6 @@ def test_buffered_data_is_read_before_eof(bar_a: Identity, bar_b: Identity, end:
         with pytest.raises(ssl.SSLError):
             client.read(100)
     else:
-        # Versions of Python differ in whether an end that was met before raises again or reads as nothing.
+        # Python versions differ in whether a repeated read at EOF raises.
         with contextlib.suppress(ssl.SSLError):
             assert client.read(100) == b""

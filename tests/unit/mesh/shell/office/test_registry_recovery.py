@@ -1,17 +1,12 @@
 """An office restored from a backup recovers its registry from the mesh, and enrols nobody until then."""
 
-from __future__ import annotations
-
 import shutil
-from functools import partial
-from pathlib import Path
 
 import pytest
 import trio
 from click.testing import CliRunner
 
 from mesh.commands.venue import venue as venue_command
-from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
 from mesh.core.join import DeviceAssignment, JoinCodeStatus
 from mesh.core.kinds import Lane, Role
@@ -29,48 +24,48 @@ from tests.joining import NOON_S, READER, make_event
 
 
 class Event:
-    """An event whose office goes on in `lost`, while `office` is the copy that was made on Tuesday."""
+    """An event with its original office in `lost` and a backup in `office`."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory):
         self.directory = directory
         self.lost, self.office = directory / "lost", directory / "event"
 
-    def copy(self) -> None:
+    def back_up(self):
         shutil.copytree(self.lost, self.office)
 
-    async def enrol(self, name: str, venue: Path | None = None) -> DeviceCertificate:
+    async def enrol(self, name, venue=None):
         number = len(list(self.directory.iterdir()))
         request = make_device(self.directory / f"device-{number}", name)
         return (await enrol(venue or self.lost, request, READER))[0]
 
-    async def meet(self) -> None:
-        """The office's manager hears from a bar whatever the lost office published."""
+    async def sync(self):
+        """Replicate the original office's logs to the backup."""
         async with open_device(self.office / "manager") as device:
             own = set(device.own_logs)
-        runs = export_bootstrap(load_identity(self.lost / "manager"))
-        news = [run for run in runs if decode_array(run, bytes_max=FRAME_BYTES_MAX)[0] not in own]
-        import_bootstrap(load_identity(self.office / "manager"), news)
+        batches = export_bootstrap(load_identity(self.lost / "manager"))
+        unseen = [batch for batch in batches if decode_array(batch, bytes_max=FRAME_BYTES_MAX)[0] not in own]
+        import_bootstrap(load_identity(self.office / "manager"), unseen)
 
-    def invite(self, *names: str, venue: Path | None = None) -> dict[str, JoinCodeStatus]:
+    def invite(self, *names, venue=None):
         office = open_office(venue or self.office)
-        places = [DeviceAssignment(name, READER, None) for name in names]
-        invited = office.invite(places, until_s=None, now_s=NOON_S, anew=False)
-        return {one.place.name: one.standing for one in invited if one.code is None}
+        assignments = [DeviceAssignment(name, READER, None) for name in names]
+        invited = office.invite(assignments, until_s=None, now_s=NOON_S, anew=False)
+        return {invite.place.name: invite.standing for invite in invited if invite.code is None}
 
 
 @pytest.fixture
-async def event(tmp_path: Path) -> Event:
+async def event(tmp_path):
     await make_event(tmp_path / "lost")
     return Event(tmp_path)
 
 
 @pytest.mark.proves("C4")
-async def test_restored_office_revokes_later_devices_by_name_and_fingerprint(event: Event) -> None:
-    event.copy()
+async def test_restored_office_revokes_later_devices_by_name_and_fingerprint(event):
+    event.back_up()
     bars = [await event.enrol(name) for name in ("Bar A", "Bar B")]
     with pytest.raises(NotIssued, match="venue publish"):
         await revoke(event.office, "Bar B", None)
-    await event.meet()
+    await event.sync()
     by_name = await revoke(event.office, "Bar B", None)
     by_fingerprint = await revoke(event.office, bars[0].fingerprint, None)
     assert [by_name.device, by_fingerprint.device] == [bars[1], bars[0]]
@@ -78,35 +73,35 @@ async def test_restored_office_revokes_later_devices_by_name_and_fingerprint(eve
 
 
 @pytest.mark.proves("C4")
-async def test_restored_office_reissues_no_name_or_code(event: Event) -> None:
-    event.copy()
+async def test_restored_office_reissues_no_name_or_code(event):
+    event.back_up()
     await event.enrol("Bar A")
-    for refused in (partial(event.invite, "Bar A"), partial(event.invite, "Bar C")):
+    for name in ("Bar A", "Bar C"):
         with pytest.raises(AuthorityRestored, match="venue publish"):
-            refused()
+            event.invite(name)
     with pytest.raises(AuthorityRestored):
         await event.enrol("Bar A", event.office)
-    await event.meet()
+    await event.sync()
     await recover_from_manager(event.office)
     assert event.invite("Bar A", "Bar C") == {"Bar A": JoinCodeStatus.JOINED}
 
 
 @pytest.mark.proves("C4")
-async def test_recovery_voids_codes_issued_before_the_backup(event: Event) -> None:
-    """A device may have joined with one of them and met nobody: then no other device can say that it was used."""
+async def test_recovery_voids_codes_issued_before_the_backup(event):
+    """A device may have used such a code without syncing with any peer yet."""
     event.invite("Bar A", "Bar B", venue=event.lost)
-    event.copy()
+    event.back_up()
     await event.enrol("Bar A")
-    await event.meet()
+    await event.sync()
     learned = await recover_from_manager(event.office)
     assert learned.voided_codes == ("Bar B",)
     assert event.invite("Bar A", "Bar B") == {"Bar A": JoinCodeStatus.JOINED}
     assert (await recover_from_manager(event.office)).voided_codes == (), "the new code stays good"
 
 
-async def test_office_that_was_only_moved_keeps_its_codes_once_a_person_says_so(event: Event) -> None:
+async def test_confirmed_move_keeps_the_join_codes(event):
     event.invite("Bar A", venue=event.lost)
-    event.copy()
+    event.back_up()
     assert (await recover_from_manager(event.office)).voided_codes == ()
     with pytest.raises(AuthorityRestored):
         event.invite("Bar A")
@@ -116,52 +111,50 @@ async def test_office_that_was_only_moved_keeps_its_codes_once_a_person_says_so(
 
 
 @pytest.mark.proves("C4")
-async def test_statement_number_of_the_lost_office_is_not_signed_again(event: Event) -> None:
+async def test_statement_number_of_the_lost_office_is_not_signed_again(event):
     bar = await event.enrol("Bar A")
-    event.copy()
+    event.back_up()
     first = await revoke(event.lost, "Bar A", CutoffPreset.NONE)
-    unmet = await revoke(event.office, "Bar A", CutoffPreset.NONE)
-    assert unmet.statement.number > first.statement.number == 1
-    await event.meet()
+    unsynced = await revoke(event.office, "Bar A", CutoffPreset.NONE)
+    assert unsynced.statement.number > first.statement.number == 1
+    await event.sync()
     async with open_device(event.office / "manager") as device:
-        assert device.trust.revocations.holding(bar.serial) == (unmet.statement,)
+        assert device.trust.revocations.holding(bar.serial) == (unsynced.statement,)
 
 
-async def test_ambiguous_recovered_name_is_refused(event: Event) -> None:
-    event.copy()
+async def test_ambiguous_recovered_name_is_refused(event):
+    event.back_up()
     first = await event.enrol("Bar A")
     retire(event.lost, "Bar A")
     second = await event.enrol("Bar A")
     await build_bootstrap(event.lost)
-    await event.meet()
-    assert {certificate.serial for certificate in (await recover_from_manager(event.office)).name_clashes} == {
-        first.serial,
-        second.serial,
-    }
+    await event.sync()
+    clashes = (await recover_from_manager(event.office)).name_clashes
+    assert {certificate.serial for certificate in clashes} == {first.serial, second.serial}
     with pytest.raises(AmbiguousDeviceName, match="devices are named"):
         await revoke(event.office, "Bar A", None)
     assert (await revoke(event.office, first.fingerprint, None)).device == first
     assert (await revoke(event.office, "Bar A", None)).device == second
 
 
-async def test_revocation_covers_duplicate_certificates(event: Event) -> None:
-    """It had joined and met nobody; the office that was put back took it for new, and signed for the same keys."""
-    event.copy()
+async def test_revocation_covers_duplicate_certificates(event):
+    """The restored office certifies the same keys again, because it has not heard of the first enrolment."""
+    event.back_up()
     request = make_device(event.directory / "bar-a", "Bar A")
     lost, _ = await enrol(event.lost, request, READER)
     confirm_moved(event.office)
     again, _ = await enrol(event.office, request, READER)
-    await event.meet()
+    await event.sync()
     await revoke(event.office, "Bar A", None)
     async with open_device(event.office / "manager") as device:
         assert {lost.serial, again.serial} <= set(device.trust.revocations.serials())
         await device.open_lane(Lane.CONTROL)
 
 
-def test_restored_office_commands_explain_how_to_recover(tmp_path: Path) -> None:
+def test_restored_office_commands_explain_how_to_recover(tmp_path):
     event = Event(tmp_path)
     trio.run(make_event, event.lost)
-    event.copy()
+    event.back_up()
     options = ("--role", Role.READER.value, "--venue", str(event.office), "--device", str(tmp_path / "bar-a"))
     refused = CliRunner().invoke(venue_command, ["enrol", "Bar A", *options])
     assert refused.exit_code == 2

@@ -1,17 +1,13 @@
 """A running program verifies, stores and replicates a bootstrap bundle."""
 
-from __future__ import annotations
-
-from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import pytest
 import trio
 
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
-from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.device import open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.office.revoke import revoke
 from mesh.shell.office.venue import accept_response, build_bootstrap, edit_document, enrol
@@ -21,16 +17,15 @@ from mesh.views.config.automerge_document import ConfigEdit
 from tests.joining import READER, RecordedOutput, make_event
 
 
-async def enrolled(event: Path, name: str) -> Path:
+async def enrolled(event, name):
     directory = event.parent / name
-    _, answer = await enrol(event, make_device(directory, name), READER)
-    accept_response(directory, answer)
+    _, response = await enrol(event, make_device(directory, name), READER)
+    accept_response(directory, response)
     return directory
 
 
 @asynccontextmanager
-async def selling(directory: Path) -> AsyncIterator[Device]:
-    """A program that runs with a device."""
+async def running_program(directory):
     async with open_device(directory) as device, trio.open_nursery() as nursery:
         nursery.start_soon(watch_bootstrap_spool, device, RecordedOutput())
         yield device
@@ -38,40 +33,36 @@ async def selling(directory: Path) -> AsyncIterator[Device]:
 
 
 @pytest.fixture(autouse=True)
-def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
+def fast_polling(monkeypatch):
     monkeypatch.setattr(bootstrap_import, "_POLL_S", 0.01)
 
 
-async def test_running_reader_imports_and_stores_a_cap_and_a_revocation(tmp_path: Path) -> None:
+async def test_running_reader_imports_and_stores_a_cap_and_a_revocation(tmp_path):
     event = await make_event(tmp_path / "event")
     bar, _ = await enrolled(event, "Bar A"), await enrolled(event, "Bar B")
     await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
     outcome = await revoke(event, "Bar B", None)
     data = encode_bootstrap_bundle(await build_bootstrap(event))
-    async with selling(bar) as device:
+    async with running_program(bar) as device:
         assert await trio.to_thread.run_sync(submit_bootstrap, bar, data) > 0
         assert await trio.to_thread.run_sync(submit_bootstrap, bar, data) == 0
         assert outcome.device.serial in device.node.revocations
     async with open_device(bar) as device:
-        document = device.venue.document()
-        assert document is not None and document.per_tap_cap_minor == 3000
+        assert device.venue.document().per_tap_cap_minor == 3000
         assert outcome.device.serial in device.node.revocations
     assert list((bar / "brought").iterdir()) == []
     (bar / "replica.db").unlink()
     async with open_device(bar) as device:
-        document = device.venue.document()
-        assert document is not None and document.per_tap_cap_minor == 3000, "the starter that it was given last is kept"
+        assert device.venue.document().per_tap_cap_minor == 3000, "the latest bundle is saved"
 
 
-async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_a_bar_that_sells(
-    tmp_path: Path,
-) -> None:
+async def test_foreign_or_corrupt_bundle_changes_nothing(tmp_path):
     event, other = await make_event(tmp_path / "event"), await make_event(tmp_path / "other")
     bar = await enrolled(event, "Bar A")
     await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
-    whole = encode_bootstrap_bundle(await build_bootstrap(event))
-    damaged = whole[:-20] + bytes([whole[-20] ^ 1]) + whole[-19:]
-    async with selling(bar) as device:
+    intact = encode_bootstrap_bundle(await build_bootstrap(event))
+    damaged = intact[:-20] + bytes([intact[-20] ^ 1]) + intact[-19:]
+    async with running_program(bar) as device:
         before = device.entries_held
         for data in (encode_bootstrap_bundle(await build_bootstrap(other)), damaged, b"no starter"):
             with pytest.raises(BootstrapRejected, match="rejected the file"):
@@ -80,7 +71,7 @@ async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_
         assert Role.READER in device.certificate.roles
 
 
-async def test_submission_times_out_and_removes_its_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_submission_times_out_and_removes_its_file(tmp_path, monkeypatch):
     monkeypatch.setattr(bootstrap_import, "_RESPONSE_TIMEOUT_S", 0)
     with pytest.raises(BootstrapRejected, match="Stop it, load the file"):
         submit_bootstrap(tmp_path, b"")

@@ -1,16 +1,11 @@
 """Device status over the socket, from files and as text."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
 import stat
-from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from pathlib import Path
-from typing import Any, Final
 
 import pytest
 import trio
@@ -24,27 +19,18 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.end import EndBody, UnfinishedTap
 from mesh.limits import STATUS_CLIENTS_MAX, STATUS_REQUEST_BYTES_MAX
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.device import open_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.service import status_socket
 from mesh.shell.service.status import StatusReporter, status_on_disk
-from mesh.shell.service.status_socket import (
-    SOCKET_FILE,
-    NoStatusResponse,
-    NotRunning,
-    StatusSocketError,
-    connect_status,
-    serve_status,
-)
 from mesh.shell.service.status_text import LINE_CHARS, format_status
-from mesh.shell.system.output import Json
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.factory import LogWriter, Venue, Wristband
 
-LOOPBACK: Final = Endpoint("127.0.0.1", 0)
-PATIENCE_S: Final = 30
-"""Only what hangs is ended by this."""
+LOOPBACK = Endpoint("127.0.0.1", 0)
+PATIENCE_S = 30
 
 
-async def sell(device: Device, author: EnrolledDevice, *amounts: int) -> None:
+async def sell(device, author, *amounts):
     """An issue and some sales, signed as taps."""
     band = Wristband(author.venue, 1)
     for operation, amount in ((Operation.ISSUE, 5000), *((Operation.SALE, amount) for amount in amounts)):
@@ -54,69 +40,67 @@ async def sell(device: Device, author: EnrolledDevice, *amounts: int) -> None:
 
 
 @asynccontextmanager
-async def linked(one: Device, other: Device) -> AsyncIterator[None]:
-    """A link between two devices for as long as the block lasts."""
+async def linked(device, other):
     async with trio.open_nursery() as nursery:
-        port = await nursery.start(Network(one, NetworkSettings(LOOPBACK, mdns=False)).run)
+        port = await nursery.start(Network(device, NetworkSettings(LOOPBACK, mdns=False)).run)
         await nursery.start(Network(other, NetworkSettings(LOOPBACK, (Endpoint("127.0.0.1", port),), mdns=False)).run)
         yield
         nursery.cancel_scope.cancel()
 
 
-def here_only(document: dict[str, Json]) -> tuple[int, dict[str, int]]:
-    """How many taps, and the amount of each operation."""
-    alone = as_any(document)["own"]["here_only"]
-    return alone["taps"], {one["operation"]: one["amount_minor"] for one in alone["sums"]}
+def unreplicated(document):
+    """Return the number of unreplicated taps and their total per operation."""
+    alone = as_json(document)["own"]["here_only"]
+    return alone["taps"], {item["operation"]: item["amount_minor"] for item in alone["sums"]}
 
 
-def as_any(document: dict[str, Json]) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(json.dumps(document))
-    return found
+def as_json(document):
+    return json.loads(json.dumps(document))
 
 
 @pytest.mark.proves("B4")
-async def test_money_is_at_risk_until_durably_replicated(tmp_path: Path) -> None:
+async def test_money_is_at_risk_until_durably_replicated(tmp_path):
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     with trio.fail_after(PATIENCE_S):
         async with (
             open_device(bar.write_directory(tmp_path / "a"), zone="north") as device,
-            open_device(other.write_directory(tmp_path / "b"), zone="north") as neighbour,
+            open_device(other.write_directory(tmp_path / "b"), zone="north") as replica,
         ):
             await sell(device, bar, 650, 800)
             reporter = StatusReporter(device)
-            assert here_only(await reporter.report()) == (3, {"issue": 5000, "sale": 1450})
-            async with linked(device, neighbour):
-                while (document := await reporter.report())["own"] and here_only(document)[0]:
+            assert unreplicated(await reporter.report()) == (3, {"issue": 5000, "sale": 1450})
+            async with linked(device, replica):
+                while (document := await reporter.report())["own"] and unreplicated(document)[0]:
                     await trio.lowlevel.checkpoint()
-                seen = as_any(document)
+                seen = as_json(document)
                 assert seen["own"]["logs"][0]["holders"] == ["bar B"]
                 assert [(peer["name"], peer["they_lack"]["entries"]) for peer in seen["peers"]] == [("bar B", 0)]
-                assert here_only(await StatusReporter(neighbour).report()) == (0, {})
+                assert unreplicated(await StatusReporter(replica).report()) == (0, {})
             await sell(device, bar, 100)
-            assert here_only(await reporter.report()) == (2, {"issue": 5000, "sale": 100}), "what came since"
+            assert unreplicated(await reporter.report()) == (2, {"issue": 5000, "sale": 100}), "what came since"
 
 
 @pytest.mark.proves("B4")
-async def test_acknowledged_money_is_safe_without_a_replica(tmp_path: Path) -> None:
+async def test_acknowledged_money_is_safe_without_a_replica(tmp_path):
     venue = Venue()
     bar, settlement = venue.device("bar A", Role.READER), venue.device("settlement", Role.SETTLEMENT)
     async with open_device(bar.write_directory(tmp_path / "a"), zone="north") as device:
         await sell(device, bar, 650, 800)
         (log,) = device.node.frontier.logs.values()
         head = log.branches[0].head
-        said = Acknowledgement(
+        acknowledgement = Acknowledgement(
             *(log.log_id, 2, head.id, 3, 650, 3, 0, ()), store_epoch=bytes(16), certificate=settlement.certificate.der
         )
-        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_acknowledgement(settlement.sign, said))
-        assert here_only(await StatusReporter(device).report()) == (1, {"sale": 800})
+        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_acknowledgement(settlement.sign, acknowledgement))
+        assert unreplicated(await StatusReporter(device).report()) == (1, {"sale": 800})
     document = status_on_disk(tmp_path / "a", 0)
-    assert here_only(document) == (1, {"sale": 800})
+    assert unreplicated(document) == (1, {"sale": 800})
     assert (document["running"], document["peers"]) == (False, None)
 
 
 @pytest.mark.parametrize("found", ["nothing", "revocation", "fork", "proof of a fork"])
-async def test_answer_is_the_same_while_the_program_is_stopped(tmp_path: Path, found: str) -> None:
+async def test_status_is_the_same_whether_running_or_stopped(tmp_path, found):
     venue = Venue()
     office, bar = venue.device("office", Role.MANAGER), venue.device("bar A", Role.READER)
     control = LogWriter(bar, Lane.CONTROL)
@@ -126,8 +110,8 @@ async def test_answer_is_the_same_while_the_program_is_stopped(tmp_path: Path, f
     rival.append(Kind.END, EndBody(None, ()).encode())
     async with open_device(office.write_directory(tmp_path / "office"), zone="north") as device:
         for log in (control, *([rival] if found == "fork" else ())):
-            run = validate_batch(log.log_id, log.entries)
-            device.post(BatchImported(parse_genesis(log.entries[0], venue.root), run))
+            batch = validate_batch(log.log_id, log.entries)
+            device.post(BatchImported(parse_genesis(log.entries[0], venue.root), batch))
         if found == "revocation":
             await device.append(Lane.CONTROL, Kind.REVOCATION, venue.revocation(bar))
         if found == "proof of a fork":
@@ -136,106 +120,108 @@ async def test_answer_is_the_same_while_the_program_is_stopped(tmp_path: Path, f
             await device.append(Lane.CONTROL, Kind.FORK_PROOF, proof.body)
         while found in ("fork", "proof of a fork") and not device.node.untrusted_from:
             await trio.lowlevel.checkpoint()
-        running = as_any(await StatusReporter(device).report())
-    stopped = as_any(status_on_disk(tmp_path / "office", 0))
+        running = as_json(await StatusReporter(device).report())
+    stopped = as_json(status_on_disk(tmp_path / "office", 0))
     assert stopped["stopped"] == running["stopped"]
     assert running["stopped"]["unfinished"] == (1 if found == "nothing" else 0)
     assert [bar["device"] for bar in stopped["open"]["named"]] == [bar["device"] for bar in running["open"]["named"]]
 
 
-async def test_replicas_are_not_counted_after_a_restart_until_confirmed(tmp_path: Path) -> None:
+async def test_replicas_are_not_counted_after_a_restart_until_confirmed(tmp_path):
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     own, theirs = bar.write_directory(tmp_path / "a"), other.write_directory(tmp_path / "b")
     with trio.fail_after(PATIENCE_S):
-        async with open_device(theirs, zone="north") as neighbour:
+        async with open_device(theirs, zone="north") as replica:
             async with open_device(own, zone="north") as device:
                 await sell(device, bar, 650)
-                async with linked(device, neighbour):
-                    while here_only(await StatusReporter(device).report())[0]:
+                async with linked(device, replica):
+                    while unreplicated(await StatusReporter(device).report())[0]:
                         await trio.lowlevel.checkpoint()
             async with open_device(own, zone="north") as device:
-                assert here_only(await StatusReporter(device).report())[0] == 2
-                async with linked(device, neighbour):
-                    while here_only(await StatusReporter(device).report())[0]:
+                assert unreplicated(await StatusReporter(device).report())[0] == 2
+                async with linked(device, replica):
+                    while unreplicated(await StatusReporter(device).report())[0]:
                         await trio.lowlevel.checkpoint()
 
 
 # -- The socket ----------------------------------------------------------------------------------------------------
 
 
-async def hello() -> dict[str, Json]:
-    return {"event": "status", "said": "hello"}
+async def hello():
+    return {"event": "status", "text": "hello"}
 
 
-def ask(directory: Path) -> dict[str, Any]:
-    with connect_status(directory, PATIENCE_S) as program:
+async def connect(directory):
+    return await trio.open_unix_socket(directory / status_socket.SOCKET_FILE)
+
+
+def query(directory):
+    with status_socket.connect_status(directory, PATIENCE_S) as program:
         return program.request()
 
 
-async def asked(directory: Path) -> dict[str, Any]:
-    return await trio.to_thread.run_sync(ask, directory)
+async def query_in_thread(directory):
+    return await trio.to_thread.run_sync(query, directory)
 
 
-async def test_socket_serves_only_its_owner(tmp_path: Path) -> None:
-    async with serve_status(tmp_path, hello):
-        assert stat.S_IMODE((tmp_path / SOCKET_FILE).stat().st_mode) == 0o600
-        assert await asked(tmp_path) == await hello()
-    assert not (tmp_path / SOCKET_FILE).exists()
-    with pytest.raises(NotRunning):
-        ask(tmp_path)
+async def test_socket_serves_only_its_owner(tmp_path):
+    async with status_socket.serve_status(tmp_path, hello):
+        assert stat.S_IMODE((tmp_path / status_socket.SOCKET_FILE).stat().st_mode) == 0o600
+        assert await query_in_thread(tmp_path) == await hello()
+    assert not (tmp_path / status_socket.SOCKET_FILE).exists()
+    with pytest.raises(status_socket.NotRunning):
+        query(tmp_path)
 
 
-async def test_socket_that_a_killed_program_left_is_replaced(tmp_path: Path) -> None:
+async def test_stale_socket_is_replaced(tmp_path):
     with socket.socket(socket.AF_UNIX) as left:
-        left.bind(str(tmp_path / SOCKET_FILE))
-    with pytest.raises(NotRunning):
-        ask(tmp_path)
-    async with serve_status(tmp_path, hello):
-        assert await asked(tmp_path) == await hello()
+        left.bind(str(tmp_path / status_socket.SOCKET_FILE))
+    with pytest.raises(status_socket.NotRunning):
+        query(tmp_path)
+    async with status_socket.serve_status(tmp_path, hello):
+        assert await query_in_thread(tmp_path) == await hello()
 
 
-async def test_file_that_is_no_socket_is_left_alone_and_nothing_is_answered(tmp_path: Path) -> None:
-    (tmp_path / SOCKET_FILE).write_text("mine")
-    with pytest.raises(StatusSocketError, match="no money is affected"):
-        async with serve_status(tmp_path, hello):
+async def test_regular_file_at_the_socket_path_is_not_replaced(tmp_path):
+    (tmp_path / status_socket.SOCKET_FILE).write_text("mine")
+    with pytest.raises(status_socket.StatusSocketError, match="no money is affected"):
+        async with status_socket.serve_status(tmp_path, hello):
             pass
-    assert (tmp_path / SOCKET_FILE).read_text() == "mine"
+    assert (tmp_path / status_socket.SOCKET_FILE).read_text() == "mine"
 
 
-async def test_socket_works_with_an_overlong_path(tmp_path: Path) -> None:
+async def test_socket_works_with_an_overlong_path(tmp_path):
     deep = tmp_path.joinpath(*["a directory with a long name"] * 6)
     deep.mkdir(parents=True)
     assert len(os.fsencode(deep)) > 150
-    async with serve_status(deep, hello):
-        assert await asked(deep) == await hello()
+    async with status_socket.serve_status(deep, hello):
+        assert await query_in_thread(deep) == await hello()
 
 
 @pytest.mark.parametrize(
-    "said", [b"GET / HTTP/1.1\r\n", b"x" * STATUS_REQUEST_BYTES_MAX * 2, b"status", b"\n"], ids=repr
+    "sent", [b"GET / HTTP/1.1\r\n", b"x" * STATUS_REQUEST_BYTES_MAX * 2, b"status", b"\n"], ids=repr
 )
-async def test_invalid_request_closes_the_connection(tmp_path: Path, said: bytes) -> None:
-    async with serve_status(tmp_path, hello):
+async def test_invalid_request_closes_the_connection(tmp_path, sent):
+    async with status_socket.serve_status(tmp_path, hello):
         with trio.fail_after(PATIENCE_S):
-            stream = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
+            stream = await connect(tmp_path)
             async with stream:
-                await stream.send_all(said)
-                if not said.endswith(b"\n"):
+                await stream.send_all(sent)
+                if not sent.endswith(b"\n"):
                     await stream.send_eof()
                 assert await stream.receive_some() == b""
-        assert await asked(tmp_path) == await hello()
+        assert await query_in_thread(tmp_path) == await hello()
 
 
-async def test_stalled_client_is_dropped_without_blocking_others(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
-) -> None:
-    async def much() -> dict[str, Json]:
-        return {"event": "status", "said": "m" * 3_000_000}
+async def test_stalled_client_is_dropped_without_blocking_others(tmp_path, autojump_clock):
+    async def large_status():
+        return {"event": "status", "text": "m" * 3_000_000}
 
-    async with serve_status(tmp_path, much):
-        slow = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
+    async with status_socket.serve_status(tmp_path, large_status):
+        slow = await connect(tmp_path)
         await slow.send_all(b"status\n")
-        quick = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
+        quick = await connect(tmp_path)
         await quick.send_all(b"status\n")
         received = b""
         while not received.endswith(b"\n"):
@@ -250,30 +236,30 @@ async def test_stalled_client_is_dropped_without_blocking_others(
         await quick.aclose()
 
 
-async def test_excess_clients_are_dropped(tmp_path: Path) -> None:
-    async with serve_status(tmp_path, hello):
-        streams = [await trio.open_unix_socket(str(tmp_path / SOCKET_FILE)) for _ in range(STATUS_CLIENTS_MAX)]
+async def test_excess_clients_are_dropped(tmp_path):
+    async with status_socket.serve_status(tmp_path, hello):
+        streams = [await connect(tmp_path) for _ in range(STATUS_CLIENTS_MAX)]
         for stream in streams:
             await stream.send_all(b"status\n")
             assert (await stream.receive_some()).endswith(b"\n")
-        with pytest.raises(NoStatusResponse, match="too many status clients"):
-            await asked(tmp_path)
+        with pytest.raises(status_socket.NoStatusResponse, match="too many status clients"):
+            await query_in_thread(tmp_path)
         await streams[0].aclose()
         await trio.testing.wait_all_tasks_blocked()
-        assert await asked(tmp_path) == await hello()
+        assert await query_in_thread(tmp_path) == await hello()
         for stream in streams:
             await stream.aclose()
 
 
-async def test_rapid_requests_share_a_cached_response(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
+async def test_rapid_requests_share_a_cached_response(tmp_path, autojump_clock):
     made = list[None]()
 
-    async def count() -> dict[str, Json]:
+    async def count():
         made.append(None)
         return {"event": "status", "number": len(made)}
 
-    async with serve_status(tmp_path, count):
-        stream = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
+    async with status_socket.serve_status(tmp_path, count):
+        stream = await connect(tmp_path)
         numbers = []
         for pause in (0.0, 0.0, 0.0, 1.0):
             await trio.sleep(pause)
@@ -283,9 +269,9 @@ async def test_rapid_requests_share_a_cached_response(tmp_path: Path, autojump_c
         await stream.aclose()
 
 
-# -- In words ------------------------------------------------------------------------------------------------------
+# -- Text ----------------------------------------------------------------------------------------------------------
 
-NIGHT: Final[dict[str, Any]] = {
+NIGHT = {
     "running": True,
     "name": "Bar A",
     "roles": ["reader"],
@@ -331,15 +317,20 @@ NIGHT: Final[dict[str, Any]] = {
 }
 
 
-def test_unfinished_taps_are_reported_with_advice() -> None:
-    one = {"device": "The bar behind the stage", "operation": "top_up", "amount": "EUR 20.00", "wristband": "3f9a-77c2"}
-    lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [one] * 7}})
-    told = [line for line in lines if "wristband" in line]
-    assert told[0] == "unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
-    assert told[5:] == ["  and 2 more; to finish a tap, present the wristband to its reader"]
+def test_unfinished_taps_are_reported_with_advice():
+    item = {
+        "device": "The bar behind the stage",
+        "operation": "top_up",
+        "amount": "EUR 20.00",
+        "wristband": "3f9a-77c2",
+    }
+    lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [item] * 7}})
+    unfinished = [line for line in lines if "wristband" in line]
+    assert unfinished[0] == "unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
+    assert unfinished[5:] == ["  and 2 more; to finish a tap, present the wristband to its reader"]
 
 
-def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -> None:
+def test_unclosed_bars_are_listed_with_their_last_contact():
     ages = (None, 3725, 61, 60, 59, 58)
     named = [{"device": f"Bar {at}", "linked": False, "silent_s": age} for at, age in enumerate(ages)]
     named.append({"device": "Bar next door", "linked": True, "silent_s": 1})
@@ -356,7 +347,7 @@ def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -
     ]
 
 
-def test_text_fits_a_terminal() -> None:
+def test_text_fits_a_terminal():
     assert format_status(NIGHT) == [
         "Bar A (reader), zone north",
         "holds 12,340 entries of 31 logs (3.1 MB on disk)",
@@ -376,41 +367,41 @@ def test_text_fits_a_terminal() -> None:
 # -- The command ---------------------------------------------------------------------------------------------------
 
 
-def shown(*arguments: str | Path) -> tuple[int, str]:
-    done = CliRunner().invoke(status, [str(argument) for argument in arguments])
-    return done.exit_code, " ".join(done.output.split())
+def run_status(*arguments):
+    result = CliRunner().invoke(status, [str(argument) for argument in arguments])
+    return result.exit_code, " ".join(result.output.split())
 
 
-def test_stopped_device_is_read_from_its_files(tmp_path: Path) -> None:
+def test_stopped_device_is_read_from_its_files(tmp_path):
     venue = Venue()
     bar = venue.device("bar A", Role.READER)
     directory = bar.write_directory(tmp_path / "a")
 
-    async def work() -> None:
+    async def work():
         async with open_device(directory, zone="north") as device:
             await sell(device, bar, 650)
 
     trio.run(work)
     before = sorted((path.name, path.read_bytes()) for path in directory.glob("*.db"))
-    code, text = shown(directory)
+    code, text = run_status(directory)
     assert code == EXIT_NOT_RUNNING
     assert "peers: unknown, because no process is using" in text
     assert "on this device only: 1 sale, 650 minor units" in text
-    code, text = shown("--dir", directory, "--json")
+    code, text = run_status("--dir", directory, "--json")
     assert (code, json.loads(text)["running"]) == (EXIT_NOT_RUNNING, False)
     assert sorted((path.name, path.read_bytes()) for path in directory.glob("*.db")) == before
 
 
-def test_directory_without_a_device_is_reported(tmp_path: Path) -> None:
-    assert shown()[0] == 2
-    for directory, words in ((tmp_path / "nowhere", "does not exist"), (tmp_path, "no enrolled device in")):
-        code, text = shown(directory)
-        assert (code, words in text) == (2, True)
+def test_directory_without_a_device_is_reported(tmp_path):
+    assert run_status()[0] == 2
+    for directory, message in ((tmp_path / "nowhere", "does not exist"), (tmp_path, "no enrolled device in")):
+        code, text = run_status(directory)
+        assert (code, message in text) == (2, True)
 
 
-async def test_locked_device_without_a_socket_is_not_reported_as_stopped(tmp_path: Path) -> None:
+async def test_locked_device_without_a_socket_is_not_reported_as_stopped(tmp_path):
     directory = Venue().device("bar A", Role.READER).write_directory(tmp_path / "a")
     async with open_device(directory, zone="north"):
-        code, text = await trio.to_thread.run_sync(partial(shown, directory))
+        code, text = await trio.to_thread.run_sync(partial(run_status, directory))
     assert code == 2
     assert "has the device" in text

@@ -1,0 +1,33 @@
+"""`tapmesh report` covers every payment method."""
+
+import csv
+
+import pytest
+from click.testing import CliRunner
+
+from mesh.commands.report import report
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from tests.factory import LogWriter, Venue
+from tests.unit.mesh.shell.devices.test_prover import hold
+
+
+@pytest.mark.parametrize("method", PaymentMethod, ids=lambda method: method.name)
+def test_payment_method_appears_in_the_table_and_the_csv(tmp_path, method):
+    venue, label = Venue(), PAYMENT_LABELS[method].lower()
+    office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
+    config = ConfigFields("Field", "EUR", 2, ("field",), 5000, bytes(4), bytes(16))
+    office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, config))
+    bar, order = LogWriter(venue.device("Bar A", Role.READER)), Order(b"", 0, 0, 0, (open_amount_line(650),))
+    bar.append(Kind.SALE, SaleBody(1, bytes(16), order, (Tender(method, 650, bytes(16)),)).encode())
+    directory = bar.device.write_directory(tmp_path / "bar")
+    hold(directory, office, bar)
+
+    result = CliRunner().invoke(report, [str(directory), "--csv", str(tmp_path / "sales.csv")])
+    assert result.exit_code == 0, result.output
+    headings, day = result.stdout.splitlines()[1:3]
+    assert day[: headings.index(label) + len(label)].endswith(" 6.50"), "columns are right-aligned"
+    (row,) = csv.DictReader((tmp_path / "sales.csv").read_text(encoding="utf-8-sig").splitlines())
+    assert label in row.values() and row["amount"] == "6.50"
