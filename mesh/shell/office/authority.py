@@ -137,7 +137,7 @@ class Authority:
         if self.is_restored:
             venue = self.directory.parent
             raise AuthorityRestored(
-                f"{venue} was restored from a backup, or moved. Later enrolments and used join codes are unknown "
+                f"{venue} was restored from a backup or moved. Later enrolments and used join codes are unknown "
                 f"here, so a name could be issued twice or a used code accepted again. Nothing was done. Sync with a "
                 f"running device: 'tapmesh venue publish --venue {venue}'. If the original was not used after it was "
                 f"copied: 'tapmesh venue moved --venue {venue}'"
