@@ -31,8 +31,6 @@ class UpTimes(Protocol):
 
 
 class AlwaysDown:
-    """A link that is never available."""
-
     def interval(self, at_s: float) -> tuple[float, float]:
         return inf, inf
 

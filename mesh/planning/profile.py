@@ -38,8 +38,6 @@ class SpendingProfile:
 
 @dataclass(frozen=True, slots=True)
 class SuggestedLimits:
-    """Limits for the venue configuration."""
-
     per_tap_cap_minor: int
     limits: ConfiguredLimits
 

@@ -42,8 +42,6 @@ from mesh.replication.overlay import LINKS_WANTED
 
 @dataclass(frozen=True, slots=True)
 class LinkQuality:
-    """Latency, loss and bandwidth of a network."""
-
     latency_ms: tuple[float, float] = (2.0, 8.0)
     """One-way latency."""
     loss: float = 0.0

@@ -17,8 +17,6 @@ FORMAT: Final = "tapmesh-sim/1"
 
 @dataclass(frozen=True, slots=True)
 class SimReport:
-    """The results of one invocation."""
-
     source: str
     """The SCENARIO argument: a packaged name or a path."""
     scenario: Scenario

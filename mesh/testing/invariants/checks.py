@@ -65,7 +65,6 @@ class Violation:
 
 
 def check_invariants(world: World) -> list[Violation]:
-    """Run every checker on a finished simulation."""
     return [Violation(check, message) for check, checker in CHECKERS.items() for message in checker(world)]
 
 

@@ -44,7 +44,6 @@ class GroundTruth:
     sent_before_durable: list[tuple[str, str]] = field(default_factory=list)
     sent: Counter[str] = field(default_factory=Counter)
     """The number of entries sent, by receiving device."""
-    refused_for_network: int = 0
     lost_to_restore: set[bytes] = field(default_factory=set)
     """Tap ids erased by restoring a backup before they were safely replicated. The invariants exempt them."""
     tolerated_violations: list[tuple[str, str, str]] = field(default_factory=list)

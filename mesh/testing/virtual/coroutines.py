@@ -33,7 +33,6 @@ async def sleep(clock: VirtualClock, pause_s: float) -> None:
 
 
 async def wait_for(clock: VirtualClock, condition: Callable[[], object], poll_s: float = 0.25) -> None:
-    """Wait until `condition` is true."""
     while not condition():
         await sleep(clock, poll_s)
 

@@ -105,7 +105,7 @@ def kept_by_receipt(taken: Iterable[StockMovement]) -> list[tuple[int, int]]:
 def shortfalls(delivered: int, quantities: Iterable[int]) -> list[int]:
     """Allocate the delivered stock to the quantities in order, and return the shortfall of each.
 
-    >>> not_there(4, [2, 1, 3])
+    >>> shortfalls(4, [2, 1, 3])
     [0, 0, 2]
     """
     missing, available = [], delivered

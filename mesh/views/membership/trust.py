@@ -70,7 +70,10 @@ class _Log:
 
 @dataclass(frozen=True, slots=True)
 class LogTrust:
-    """The trust status of one log. `counted_to` is its last trusted seq, or None if no entry is trusted."""
+    """The trust status of one log. `counted_to` is its last trusted seq, or None if no entry is trusted.
+
+    `contested_from` is the seq of its first fork or bad signature. `cuts` has its cutoff in each current revocation.
+    """
 
     contested_from: int | None
     revoked: bool

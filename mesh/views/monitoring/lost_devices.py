@@ -56,11 +56,12 @@ class WitnessedGap:
     shown_in: EntryLocation
     """The tap that read the record; the lowest location if there are several."""
     is_given_up: bool
+    """True if the writer aborted the write."""
 
 
 @dataclass(frozen=True, slots=True)
 class UnverifiedRecord:
-    """A record that names a lost device as its writer, without a valid signature."""
+    """A record that names a lost device as its writer, without a valid signature. The tap at `shown_in` read it."""
 
     card: bytes
     shown_in: EntryLocation

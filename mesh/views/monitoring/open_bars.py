@@ -21,7 +21,7 @@ from mesh.entries.fields import TIME_MS
 
 @dataclass(frozen=True, slots=True)
 class OpenBar:
-    """A selling device that has not shut down."""
+    """A selling device that has not shut down. `runs_twice` means that a clone of it has run concurrently."""
 
     device: DeviceCertificate
     heard_ms: int | None

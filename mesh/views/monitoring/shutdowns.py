@@ -19,7 +19,7 @@ from mesh.errors import PeerError
 
 @dataclass(frozen=True, slots=True)
 class StoppedReader:
-    """A reader that shut down cleanly and has not restarted."""
+    """A reader that shut down cleanly and has not restarted. `money` is the final head of its money log, if any."""
 
     device: DeviceCertificate
     money: KnownHead | None

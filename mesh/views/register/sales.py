@@ -130,7 +130,7 @@ def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, 
 def allocate_tenders(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
     """Return the amount of each line that each tender paid. Rows sum to the lines, and columns to the tenders.
 
-    >>> divided([1300, -200], [500, 600])
+    >>> allocate_tenders([1300, -200], [500, 600])
     [[700, 600], [-200, 0]]
     """
     table = [[amount, *([0] * (len(tenders) - 1))] for amount in lines]
@@ -175,7 +175,7 @@ def spreadsheet_rows(
 def format_plain_amount(amount_minor: int, currency: Currency) -> str:
     """Format an amount without the currency code.
 
-    >>> plain(-650, Currency("EUR", 2))
+    >>> format_plain_amount(-650, Currency("EUR", 2))
     '-6.50'
     """
     return currency.format(amount_minor).removeprefix(f"{currency.code} ")

@@ -15,7 +15,7 @@ from mesh.entries.catalogue import VAT_RATE_SCALE
 def net_amount(gross_minor: int, rate: int) -> int:
     """Return the amount without VAT, rounded half away from zero. `rate` is in hundredths of a percent.
 
-    >>> net_of(1050, 2000)
+    >>> net_amount(1050, 2000)
     875
     """
     if gross_minor < 0:
@@ -26,7 +26,7 @@ def net_amount(gross_minor: int, rate: int) -> int:
 def net_amounts(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
     """Return the net amount of each (gross amount, rate) line, or None for a line without a rate.
 
-    >>> nets([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)])
+    >>> net_amounts([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)])
     [292, 292, 291, 291, 395]
     """
     groups: defaultdict[tuple[int, bool], list[int]] = defaultdict(list)

@@ -51,7 +51,7 @@ def is_voucher_number(number: str) -> bool:
 def group_digits(number: str) -> str:
     """Insert dashes for printing. They also keep spreadsheets from treating the digits as a number.
 
-    >>> grouped("65000482930165295926")
+    >>> group_digits("65000482930165295926")
     '6500-0482-9301-6529-5926'
     """
     return "-".join(number[start : start + _GROUP] for start in range(0, len(number), _GROUP))
@@ -60,7 +60,7 @@ def group_digits(number: str) -> str:
 def strip_separators(typed: str) -> str:
     """Remove spaces and dashes from typed or scanned input.
 
-    >>> ungrouped("6500-0482 9301")
+    >>> strip_separators("6500-0482 9301")
     '650004829301'
     """
     return re.sub(r"[\s-]", "", typed)

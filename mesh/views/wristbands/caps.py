@@ -90,6 +90,8 @@ def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, ca
 
 @dataclass(frozen=True, slots=True)
 class CapViolation:
+    """A cap that a till exceeded. `signed_minor` is the amount of its tap, or its total for the period."""
+
     device: DeviceCertificate
     cap: TillCap
     period: int

@@ -13,24 +13,24 @@ from tests.couriers import Office, Phone
 from tests.factory import LogWriter, Venue
 
 
-def test_authors_share_a_full_phone_and_a_revoked_one_gets_what_is_left():
+def test_capacity_is_shared_fairly_and_revoked_authors_come_last():
     venue = Venue()
     flooder, busy, quiet = (venue.device(name, Role.READER) for name in ("flooder", "busy", "quiet"))
     node = Node(venue.device("gate", Role.GATEWAY).certificate, venue.root, "main")
 
-    def pieces(log, count):
+    def chunks(log, count):
         node.handle(
             BatchImported(parse_genesis(log.entries[0], venue.root), validate_batch(log.log_id, log.entries)), 0
         )
         return [ChunkName(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
 
-    flood, many, few = pieces(LogWriter(flooder), 6000), pieces(LogWriter(busy), 3000), pieces(LogWriter(quiet), 10)
+    flood, many, few = chunks(LogWriter(flooder), 6000), chunks(LogWriter(busy), 3000), chunks(LogWriter(quiet), 10)
     names, is_safe, share = {*flood, *many, *few}, set(many[:100]).__contains__, (LIMIT - 10) // 2
     assert capacity.select_chunks(names, (), node, is_safe) == {*few, *flood[:share], *many[100 : 100 + share]}
 
     office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
     office.append(Kind.REVOCATION, venue.revoke(flooder, {}))
-    urgent = set(pieces(office, 1))
+    urgent = set(chunks(office, 1))
     assert capacity.select_chunks(names | urgent, urgent, node, is_safe) == {
         *urgent,
         *few,
@@ -52,7 +52,7 @@ async def test_overfull_phone_recovers_and_carries_sales_and_the_revocation(tmp_
     await office.update("near")
     async with office.running("near") as near, office.running("far") as far:
         there, back = await near.sell(), await far.sell()
-        for place in (far, near, far):
-            await phone.visit(place)
+        for device in (far, near, far):
+            await phone.visit(device)
             assert len(phone.parcels) == 12
         assert near.has(back) and far.has(there) and serial in far.device.trust.revocations

@@ -82,7 +82,7 @@ async def test_venue_of_300_devices_catches_up_in_one_round(office):
         await assert_sales_cross(phone, near, far)
 
 
-async def test_device_enrolled_after_a_rotation_opens_parcels_taken_before_it(office):
+async def test_device_enrolled_after_a_rotation_decrypts_older_chunks(office):
     phone = Phone()
     async with office.running("far") as far:
         sale = await far.sell()
@@ -165,15 +165,15 @@ def test_largest_envelope_opens_and_damaged_ones_are_refused():
     own = device.certificate.serial, device.link_key.private_bytes_raw()
     key = make_envelope_key([device.certificate], os.urandom)
     others = [[b"\x7f" * 20, bytes(80)]] * (ENVELOPE_RECIPIENTS_MAX - 1)
-    parcel = encode([1, key_id(key.key), bytes(24), bytes(PARCEL_BYTES_MAX - 64)])
-    assert unwrap(EnvelopeKey(key.key, others + key.boxes).wrap(parcel), *own) == (parcel, {key_id(key.key): key.key})
+    chunk = encode([1, key_id(key.key), bytes(24), bytes(PARCEL_BYTES_MAX - 64)])
+    assert unwrap(EnvelopeKey(key.key, others + key.boxes).wrap(chunk), *own) == (chunk, {key_id(key.key): key.key})
     for boxes in ([], [7], [[key.boxes[0][0], bytes(80)]], others + key.boxes * 2):
         with pytest.raises(PeerError):
-            unwrap(EnvelopeKey(key.key, boxes).wrap(parcel), *own)
+            unwrap(EnvelopeKey(key.key, boxes).wrap(chunk), *own)
 
 
 @pytest.mark.proves("B3")
-async def test_phone_can_neither_read_nor_change_nor_rename_parcels(office):
+async def test_phone_cannot_read_modify_or_rename_chunks(office):
     await office.revoke("stolen")
     await office.update("near")
     phone = Phone()
@@ -181,16 +181,16 @@ async def test_phone_can_neither_read_nor_change_nor_rename_parcels(office):
         log_id, _ = await near.sell()
         await phone.visit(near)
         secrets = [CASH_SALE, b"office", *decrypt_keys(near.device.identity, near.device.bundle_keys).values()]
-        assert not any(secret in parcel for secret in secrets for parcel in phone.parcels.values())
+        assert not any(secret in chunk for secret in secrets for chunk in phone.parcels.values())
         (name,) = phone.names_of(log_id)
         assert (phone.offers[name]["open"], phone.offers[name]["minor"]) == (True, 500)
-        parcel = phone.parcels.pop(name)
+        chunk = phone.parcels.pop(name)
         await phone.visit(far)
         before = await far.here()
-        for forged in (parcel[:-1] + bytes([parcel[-1] ^ 1]), parcel[:-1], *phone.parcels.values()):
+        for forged in (chunk[:-1] + bytes([chunk[-1] ^ 1]), chunk[:-1], *phone.parcels.values()):
             assert (await far.request("POST", f"/parcel/{name}", forged))[0] == 400
         assert await far.here() == before
-        assert (await far.request("POST", f"/parcel/{name}", parcel))[0] == 204
+        assert (await far.request("POST", f"/parcel/{name}", chunk))[0] == 204
 
 
 @pytest.mark.full
@@ -203,13 +203,13 @@ async def test_withheld_chunk_shows_as_a_gap_until_it_is_delivered(office, withh
             sale = await near.sell()
         await phone.visit(near)
     (name,) = (name for name in phone.names_of(sale[0]) if parse_chunk_name(name).first_seq == withheld)
-    parcel = phone.parcels.pop(name)
+    chunk = phone.parcels.pop(name)
     async with office.running("far") as far:
         await phone.visit(far)
         assert not far.has(sale)
         (gap,) = (await StatusReporter(far.device).report())["missing"]["named"]
         assert (gap["device"], gap["known_seq"]) == ("near", parse_chunk_name(name).last_seq)
-    phone.parcels[name] = parcel
+    phone.parcels[name] = chunk
     async with office.running("far") as far:
         await phone.visit(far)
         assert far.has(sale)

@@ -27,42 +27,41 @@ TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(NAMES_PER_REQUEST_MAX 
 
 
 @dataclass
-class Place:
-    """A device with its page, on a port of this machine."""
+class Server:
+    """A device whose courier server listens on loopback."""
 
     device: Device
     phones: PhoneServer
     port: int
-    said: list[str]
+    events: list[str]
 
-    async def asks(self, method: str, path: str, body: bytes = b"", **headers: str) -> tuple[int, bytes]:
+    async def request(self, method: str, path: str, body: bytes = b"", **headers: str) -> tuple[int, bytes]:
         known = {"host": f"127.0.0.1:{self.port}", "content-length": str(len(body)), "connection": "close"}
         return await ask(self.port, method, path, {**known, **headers}, body)
 
-    async def carries(self, *names: str, phone: str = PHONE) -> dict[str, Any]:
-        status, answer = await self.asks("POST", "/carry", json.dumps({"phone": phone, "names": names}).encode())
-        assert status == 200, answer
-        found: dict[str, Any] = json.loads(answer)
-        return found
+    async def send_inventory(self, *names: str, phone: str = PHONE) -> dict[str, Any]:
+        status, response = await self.request("POST", "/carry", json.dumps({"phone": phone, "names": names}).encode())
+        assert status == 200, response
+        return json.loads(response)
 
 
 @pytest.fixture
-async def place(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Place]:
+async def server(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Server]:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     async with open_device(bar.directory) as device:
-        said: list[str] = []
-        emit = cast(Callable[..., None], lambda event, text, **fields: said.append(event))
+        events: list[str] = []
+        emit = cast(Callable[..., None], lambda event, text, **fields: events.append(event))
         phones = PhoneServer(cast(Program, SimpleNamespace(device=device, emit=emit)))
         (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, phones.handle_connection, [listener])
-        yield Place(device, phones, listener.socket.getsockname()[1], said)
+        yield Server(device, phones, listener.socket.getsockname()[1], events)
         nursery.cancel_scope.cancel()
 
 
-async def test_page_and_its_files_come_from_the_program_alone(place: Place) -> None:
-    for path, words in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone.js", b"indexedDB")):
-        status, body = await place.asks("GET", path)
-        assert status == 200 and words in body and b"https://" not in body
+async def test_page_uses_no_external_resources(server: Server) -> None:
+    for path, marker in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone.js", b"indexedDB")):
+        status, body = await server.request("GET", path)
+        assert status == 200 and marker in body and b"https://" not in body
 
 
 @pytest.mark.parametrize(
@@ -75,18 +74,18 @@ async def test_page_and_its_files_come_from_the_program_alone(place: Place) -> N
         ("evil.example", 421),
     ],
 )
-async def test_dns_rebinding_is_refused(place: Place, host: str, status: int) -> None:
-    assert (await place.asks("GET", "/here", host=host))[0] == status
+async def test_dns_rebinding_is_refused(server: Server, host: str, status: int) -> None:
+    assert (await server.request("GET", "/here", host=host))[0] == status
 
 
-async def test_cross_origin_post_is_refused(place: Place) -> None:
-    asked = json.dumps({"phone": PHONE, "names": []}).encode()
-    assert (await place.asks("POST", "/carry", asked, origin="http://evil.example"))[0] == 403
-    assert (await place.asks("POST", "/carry", asked, origin=f"http://127.0.0.1:{place.port}"))[0] == 200
+async def test_cross_origin_post_is_refused(server: Server) -> None:
+    body = json.dumps({"phone": PHONE, "names": []}).encode()
+    assert (await server.request("POST", "/carry", body, origin="http://evil.example"))[0] == 403
+    assert (await server.request("POST", "/carry", body, origin=f"http://127.0.0.1:{server.port}"))[0] == 200
 
 
 @pytest.mark.parametrize(
-    "asked",
+    "body",
     [
         b"",
         b"[]",
@@ -100,38 +99,40 @@ async def test_cross_origin_post_is_refused(place: Place) -> None:
         b"[" * 100_000,
     ],
 )
-async def test_malformed_inventory_is_refused_with_a_reason(place: Place, asked: bytes) -> None:
-    status, answer = await place.asks("POST", "/carry", asked)
-    assert status == 400 and answer.startswith(b"Refused: ")
+async def test_malformed_inventory_is_refused_with_a_reason(server: Server, body: bytes) -> None:
+    status, response = await server.request("POST", "/carry", body)
+    assert status == 400 and response.startswith(b"Refused: ")
 
 
-async def test_overfull_phone_is_told_to_drop_the_surplus(place):
-    assert len((await place.carries(*TOO_MANY[: PARCELS_PER_PHONE_MAX + 7]))["drop"]) == 7
+async def test_overfull_phone_is_told_to_drop_the_surplus(server):
+    assert len((await server.send_inventory(*TOO_MANY[: PARCELS_PER_PHONE_MAX + 7]))["drop"]) == 7
 
 
-async def test_bounds_are_kept_and_nothing_else_is_served(place: Place) -> None:
-    assert (await place.asks("POST", "/carry", bytes(PHONES_INVENTORY_BYTES_MAX + 1)))[0] == 413
-    assert (await place.asks("DELETE", "/carry"))[0] == 405
+async def test_oversized_requests_and_unknown_routes_are_rejected(server: Server) -> None:
+    assert (await server.request("POST", "/carry", bytes(PHONES_INVENTORY_BYTES_MAX + 1)))[0] == 413
+    assert (await server.request("DELETE", "/carry"))[0] == 405
     for path in ("/own.db", "/parcel/", f"/parcel/{0:032}.0.1.{0:016}"):
-        assert (await place.asks("GET", path))[0] in {400, 404}
-    assert (await place.asks("POST", f"/parcel/{0:032}.0.1.{0:016}", b"money"))[0] == 400
+        assert (await server.request("GET", path))[0] in {400, 404}
+    assert (await server.request("POST", f"/parcel/{0:032}.0.1.{0:016}", b"money"))[0] == 400
 
 
-async def test_device_logs_a_phones_pickup(place: Place, nursery: trio.Nursery) -> None:
+async def test_device_logs_a_phones_pickup(server: Server, nursery: trio.Nursery) -> None:
     log, band = LogWriter(own_venue().device("bar A", Role.READER)), Wristband(own_venue(), 1)
-    await place.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
-    answer = await place.carries()
-    assert answer == {"want": [], "take": [], "drop": [], "safe": []}, "without a key there is nothing to take"
-    (held,) = {str(piece.name) for piece in place.phones.chunks.index.chunks() if piece.money.taps}
-    invented = held.replace(".1.", ".9.")
-    assert (await place.carries(invented))["want"] == [invented], "and nobody is said to have it"
-    assert (await place.carries(held))["want"] == []
+    await server.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
+    response = await server.send_inventory()
+    assert response == {"want": [], "take": [], "drop": [], "safe": []}, "without a key there is nothing to take"
+    (stored,) = {str(chunk.name) for chunk in server.phones.chunks.index.chunks() if chunk.money.taps}
+    invented = stored.replace(".1.", ".9.")
+    assert (await server.send_inventory(invented))["want"] == [invented], (
+        "an unknown chunk is requested, and no pickup is logged"
+    )
+    assert (await server.send_inventory(stored))["want"] == []
     for other in range(9):
-        await place.carries(held, phone=f"{other:016x}")
-    nursery.start_soon(place.phones.log_pickups)
-    while "carried" not in place.said:
+        await server.send_inventory(stored, phone=f"{other:016x}")
+    nursery.start_soon(server.phones.log_pickups)
+    while "carried" not in server.events:
         await trio.testing.wait_all_tasks_blocked()
-    (carrying,) = place.device.views.carried.carrying(place.device.views.receipts.covers)
+    (carrying,) = server.device.views.carried.carrying(server.device.views.receipts.covers)
     assert carrying.phone.hex() == PHONE
     assert [seq for _, seq in carrying.logs] == [1]
-    assert place.said == ["carried"], "one entry at a time, however many phones somebody makes up"
+    assert server.events == ["carried"], "one entry at a time, however many phones somebody makes up"

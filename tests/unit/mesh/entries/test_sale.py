@@ -17,16 +17,8 @@ from mesh.core.codec import decode, encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.sale import (
-    BadSale,
-    Order,
-    PaymentMethod,
-    SaleBody,
-    Tender,
-    decode_sale,
-    derive_tap_id,
-    open_amount_line,
-)
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import BadSale, Order, SaleBody, Tender, decode_sale, derive_tap_id, open_amount_line
 from mesh.entries.table import body_fields, validation_error
 from mesh.shell.devices.device import open_device
 from mesh.views.device_views import DeviceViews
@@ -37,7 +29,7 @@ ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_amount_line(650),))
 SALE = SaleBody(1, NONCE, ORDER, (Tender(PaymentMethod.WRISTBAND, 650, derive_tap_id(NONCE, ORDER, 0)),))
 
 
-async def test_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_the_tap_alone(tmp_path: Path) -> None:
+async def test_sale_is_committed_with_its_tap_and_does_not_affect_postings(tmp_path: Path) -> None:
     venue = Venue()
     till, bar = LogWriter(venue.device("till", Role.TILL)), venue.device("bar", Role.READER)
     band = Wristband(venue, 1)
@@ -47,20 +39,20 @@ async def test_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_th
         with device.pen() as pen:
             drafts = [EntryDraft(Lane.MONEY, Kind.TAP, tap.encode()), EntryDraft(Lane.MONEY, Kind.SALE, SALE.encode())]
             (appended,) = pen.append_all(drafts)
-    run, genesis = appended.run, parse_genesis(appended.run.entries[0], venue.root)
-    sale = decode_entry(run.entries[-1])
+    batch, genesis = appended.run, parse_genesis(appended.run.entries[0], venue.root)
+    sale = decode_entry(batch.entries[-1])
     assert validation_error(sale, genesis, venue.root) is None
     lines = body_fields(sale, venue.root)["lines"]
     assert isinstance(lines, list) and [line["gross_minor"] for line in lines] == [650]
     (issue,) = till.runs()
     with closing(SqliteLedger(tmp_path / "books.db", venue.root)) as ledger:
-        sold = OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries))
+        sold = OfferedBatch(batch.log_id, len(batch.entries), encode_batch(batch.entries))
         outcomes = ledger.accept([OfferedBatch(*issue), sold])
         assert [(o.code, o.set_aside) for o in outcomes] == [(BatchStatus.ACCEPTED, 0)] * 2
         assert ledger.totals().taps == 2
     views = DeviceViews(venue.root)
-    views.fold(run, genesis, None)
-    assert [fact.delta_minor for fact in views.cards.counted()] == [-650]
+    views.fold(batch, genesis, None)
+    assert [tx.delta_minor for tx in views.cards.counted()] == [-650]
 
 
 def test_lines_cannot_be_changed_without_changing_the_tap() -> None:
@@ -77,8 +69,8 @@ def test_sale_whose_tenders_do_not_pay_its_lines_is_invalid() -> None:
     log = LogWriter(venue.device("bar", Role.READER))
     short = replace(SALE, tenders=(Tender(PaymentMethod.CASH, 600, b""),))
     entry = decode_entry(log.append(Kind.SALE, short.encode()))
-    wrong = validation_error(entry, parse_genesis(log.entries[0], venue.root), venue.root)
-    assert wrong == "its lines come to 650 and its tenders to 600"
+    error = validation_error(entry, parse_genesis(log.entries[0], venue.root), venue.root)
+    assert error == "its lines come to 650 and its tenders to 600"
 
 
 @pytest.mark.parametrize(
@@ -98,7 +90,7 @@ def test_sale_whose_tenders_do_not_pay_its_lines_is_invalid() -> None:
         ((5,), bytes(32)),
     ],
 )
-def test_body_out_of_its_shape_is_refused(path: tuple[int, ...], value: object) -> None:
+def test_malformed_body_is_rejected(path: tuple[int, ...], value: object) -> None:
     fields = decode(SALE.encode(), bytes_max=1024)
     assert decode_sale(encode(fields)) == SALE
     inner = fields

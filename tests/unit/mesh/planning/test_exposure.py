@@ -1,15 +1,12 @@
 """The clone exposure bound: worked examples, simulated thieves and command output."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -23,24 +20,20 @@ from mesh.planning.plan_file import EXAMPLE
 from mesh.planning.profile import SpendingProfile, suggest
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.venue_sim.world import World
 from mesh.views.wristbands.view import WristbandsView
 
-LIMITS: Final = OfflineLimits(
-    ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0
-)
-THREAT: Final = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
+LIMITS = OfflineLimits(ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0)
+THREAT = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
 
 
-# -- By hand -------------------------------------------------------------------------------------------------------
+# -- Worked examples -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.proves("S1.9")
-def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_of_them() -> None:
-    found = compute_exposure(THREAT, zones=2, readers=5)
-    assert [one.exposure_minor for one in found.situations] == [3 * 1 * 6000, 3 * 4 * 6000]
-    assert found.dominant is not None
-    assert (found.dominant.factor, found.dominant.exposure_minor) == (ExposureFactor.CEILING, 3 * 4 * 3000)
+def test_each_clone_spends_the_ceiling_in_all_partitions_but_one():
+    report = compute_exposure(THREAT, zones=2, readers=5)
+    assert [situation.exposure_minor for situation in report.situations] == [3 * 1 * 6000, 3 * 4 * 6000]
+    assert (report.dominant.factor, report.dominant.exposure_minor) == (ExposureFactor.CEILING, 3 * 4 * 3000)
 
 
 @pytest.mark.parametrize(
@@ -54,11 +47,11 @@ def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_
         (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0), 2, 200),
     ],
 )
-def test_spending_bound_per_partition(threat: CloneThreat, taps: int, spent_minor: int) -> None:
+def test_spending_bound_per_partition(threat, taps, spent_minor):
     assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
 
 
-def test_only_limits_apply_without_an_assumed_balance() -> None:
+def test_only_limits_apply_without_an_assumed_balance():
     threat = replace(THREAT, balance_minor=None)
     assert threat.spent_minor == 6000
     assert replace(threat, limits=replace(LIMITS, ceiling_minor=90_000)).spent_minor == 20 * 2000
@@ -67,7 +60,7 @@ def test_only_limits_apply_without_an_assumed_balance() -> None:
     }
 
 
-def test_single_reader_has_no_exposure() -> None:
+def test_single_reader_has_no_exposure():
     assert compute_exposure(THREAT, zones=1, readers=1).worst.exposure_minor == 0
 
 
@@ -78,17 +71,15 @@ def test_single_reader_has_no_exposure() -> None:
     st.integers(1, 40),
     st.integers(2, 300),
 )
-def test_halving_a_factor_never_increases_exposure(
-    lever: ExposureFactor, balance: int, ceiling: int, taps: int, readers: int
-) -> None:
+def test_halving_a_factor_never_increases_exposure(factor, balance, ceiling, taps, readers):
     limits = replace(LIMITS, ceiling_minor=ceiling, taps_max=taps)
     threat = replace(THREAT, balance_minor=balance, limits=limits)
-    assert threat.halved(lever).exposure_minor(readers) <= threat.exposure_minor(readers)
+    assert threat.halved(factor).exposure_minor(readers) <= threat.exposure_minor(readers)
 
 
 # -- Against the simulator -----------------------------------------------------------------------------------------
 
-FALLEN_APART: Final = """
+PARTITIONED = """
 name = "fallen-apart"
 duration_s = 240
 settle_s = 1
@@ -105,7 +96,7 @@ card_cloned = 5
 """ + "".join(f'[[zones]]\nname = "z{at}"\nreaders = 1\ntills = 1\nconnected = false\n' for at in range(4))
 
 
-def at_risk_minor(world: World) -> int:
+def at_risk_minor(world):
     """Compute the clones' spending by merging the logs of isolated devices."""
     merged = WristbandsView()
     for device in world.devices.values():
@@ -120,10 +111,10 @@ def at_risk_minor(world: World) -> int:
 
 @pytest.mark.proves("S1.9")
 @pytest.mark.full
-def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound() -> None:
+def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound():
     stolen = []
 
-    def look(world: World) -> None:
+    def check_bound(world):
         threat = CloneThreat(
             replace(LIMITS, ceiling_minor=2000, taps_max=30, velocity_taps_max=12),
             per_tap_cap_minor=1500,
@@ -136,71 +127,70 @@ def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound() -
         assert stolen[-1] <= compute_exposure(threat, zones=4, readers=4).worst.exposure_minor
 
     for seed in range(1, 5):
-        play(parse_scenario(FALLEN_APART), seed, after=look)
-    assert any(stolen), "somebody must have got away with something, or nothing was compared"
+        play(parse_scenario(PARTITIONED), seed, after=check_bound)
+    assert any(stolen), "the test is vacuous unless a clone spent money"
 
 
-# -- As people see it ----------------------------------------------------------------------------------------------
+# -- Command output ------------------------------------------------------------------------------------------------
 
 
-def run(*arguments: str) -> Result:
+def run(*arguments):
     return CliRunner().invoke(exposure, arguments)
 
 
-def figures(*arguments: str) -> dict[str, Any]:
-    done = run(*arguments, "--json")
-    assert done.exit_code == 0, done.output
-    found: dict[str, Any] = json.loads(done.stdout)
-    return found
+def figures(*arguments):
+    result = run(*arguments, "--json")
+    assert result.exit_code == 0, result.output
+    return json.loads(result.stdout)
 
 
 @pytest.fixture
-def example(tmp_path: Path) -> str:
+def example(tmp_path):
     path = tmp_path / "venue-plan.toml"
     path.write_text(run("--example").stdout, encoding="utf-8")
     return str(path)
 
 
-def test_example_plan_works_unchanged(example: str) -> None:
+def test_example_plan_works_unchanged(example):
     assert Path(example).read_text(encoding="utf-8") == EXAMPLE
-    done = run(example)
-    assert done.exit_code == 0, done.output
-    words = " ".join(done.stdout.split())
+    result = run(example)
+    assert result.exit_code == 0, result.output
+    words = " ".join(result.stdout.split())
     assert "The limit that decides is the offline ceiling: half of it leaves EUR 11100.00." in words
-    assert re.search("[⠁-⣿]{3}", done.stdout), "a line of the plot"
-    assert max(len(line.rstrip()) for line in done.stdout.splitlines()) <= 80
+    assert re.search("[⠁-⣿]{3}", result.stdout), "a line of the plot"
+    assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
 
 @pytest.mark.parametrize(
     "options", [("--ceiling", "40"), ("--taps", "1"), ("--wristbands", "2"), ("--noticed", "1s"), ("--zone", "main=2")]
 )
-def test_option_overrides_the_file(example: str, options: tuple[str, str]) -> None:
+def test_option_overrides_the_file(example, options):
     assert figures(example, *options)["exposure_minor"] < figures(example)["exposure_minor"]
 
 
-def test_balance_is_only_a_what_if_option(example: str) -> None:
+def test_balance_is_only_a_what_if_option(example):
     """Nothing at a venue enforces a balance: the file's is for 'tapmesh plan'."""
-    found = figures(example, "--ceiling", "100")
-    assert (found["assumed"]["balance_minor"], found["spent_minor"]) == (None, 10_000)
+    report = figures(example, "--ceiling", "100")
+    assert (report["assumed"]["balance_minor"], report["spent_minor"]) == (None, 10_000)
     assert figures(example, "--ceiling", "100", "--balance", "60")["spent_minor"] == 6000
 
 
-def test_ceiling_is_recommended_if_only_the_balance_bounds_the_loss(example: str) -> None:
+def test_ceiling_is_recommended_if_only_the_balance_bounds_the_loss(example):
     words = " ".join(run(example, "--balance", "25").stdout.split())
     assert "Set an offline ceiling below EUR 25.00: EUR 12.50 leaves EUR 4625.00, whatever is on" in words
     assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 462_500
 
 
-def test_report_recommends_a_limit_if_none_is_set() -> None:
-    done = run("--zone", "main=5")
-    assert done.exit_code == 2
-    assert "Set the per-tap cap: with --per-tap-cap 50 10 copied wristbands could cost up to EUR 6000.00" in " ".join(
-        done.stderr.split()
+def test_report_recommends_a_limit_if_none_is_set():
+    result = run("--zone", "main=5")
+    assert result.exit_code == 2
+    assert "Set the per-tap cap: with --per-tap-cap 50, 10 cloned wristbands could cost up to EUR 6000.00" in " ".join(
+        result.stderr.split()
     )
     assert figures("--zone", "main=5", "--per-tap-cap", "50")["exposure_minor"] == 600_000
 
 
-def test_plot_file_is_self_contained(example: str, tmp_path: Path) -> None:
+def test_plot_file_is_self_contained(example, tmp_path):
     plot = tmp_path / "exposure.svg"
     assert run(example, "--plot", str(plot)).exit_code == 0
     svg = plot.read_text(encoding="utf-8")
@@ -208,7 +198,7 @@ def test_plot_file_is_self_contained(example: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         ((), "There is no venue yet"),
         (("--zone", "a=3", "--velocity", "9"), "write 12/10m"),
@@ -217,40 +207,38 @@ def test_plot_file_is_self_contained(example: str, tmp_path: Path) -> None:
         (("--zone", "a=3", "--pace", "0s"), "a tap takes at least a second"),
     ],
 )
-def test_invalid_options_are_explained(arguments: tuple[str, ...], said: str) -> None:
-    done = run(*arguments)
-    assert done.exit_code == 2
-    assert said in " ".join(done.stderr.split())
+def test_invalid_options_are_explained(arguments, message):
+    result = run(*arguments)
+    assert result.exit_code == 2
+    assert message in " ".join(result.stderr.split())
 
 
 # -- Limits from a spend profile -----------------------------------------------------------------------------------
 
-HOUR_S: Final = 3600.0
-FESTIVAL: Final = SpendingProfile(spend_minor=3000, sale_minor=800, open_s=12 * HOUR_S, offline_s=HOUR_S)
+HOUR_S = 3600.0
+FESTIVAL = SpendingProfile(spend_minor=3000, sale_minor=800, open_s=12 * HOUR_S, offline_s=HOUR_S)
 
 
 @pytest.mark.proves("S1.8")
-def test_limits_grow_with_what_guests_spend_and_with_the_time_offline() -> None:
+def test_limits_grow_with_what_guests_spend_and_with_the_time_offline():
     usual = suggest(FESTIVAL).limits
     thirsty = suggest(replace(FESTIVAL, spend_minor=9000)).limits
     cut_off = suggest(replace(FESTIVAL, offline_s=6 * HOUR_S)).limits
     for more in (thirsty, cut_off):
-        assert more.offline_taps_max is not None and usual.offline_taps_max is not None
-        assert more.offline_ceiling_minor is not None and usual.offline_ceiling_minor is not None
         assert more.offline_taps_max > usual.offline_taps_max
         assert more.offline_ceiling_minor > usual.offline_ceiling_minor
 
 
-def test_suggestion_is_two_commands_that_can_be_typed() -> None:
-    done = CliRunner().invoke(limits_command, ["--suggest", "--spend", "45", "--offline", "45m"])
-    assert done.exit_code == 0, done.output
-    assert "tapmesh venue edit --venue ./event --per-tap-cap 50.00" in done.stdout
+def test_suggestion_is_two_commands_that_can_be_typed():
+    result = CliRunner().invoke(limits_command, ["--suggest", "--spend", "45", "--offline", "45m"])
+    assert result.exit_code == 0, result.output
+    assert "tapmesh venue edit --venue ./event --per-tap-cap 50.00" in result.stdout
     assert re.search(
-        r"tapmesh venue limits --venue ./event --ceiling \d+\.00 --taps \d+ --velocity 12/10m", done.stdout
+        r"tapmesh venue limits --venue ./event --ceiling \d+\.00 --taps \d+ --velocity 12/10m", result.stdout
     )
 
 
 @pytest.mark.parametrize("wrong", [{"spend_minor": 0}, {"sale_minor": 0}, {"open_s": 0.0}, {"offline_s": 1e9}])
-def test_implausible_profile_is_rejected(wrong: dict[str, Any]) -> None:
+def test_implausible_profile_is_rejected(wrong):
     with pytest.raises(BadPlan):
         suggest(replace(FESTIVAL, **wrong))

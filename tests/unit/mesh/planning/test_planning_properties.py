@@ -92,23 +92,23 @@ def test_another_network_makes_nothing_later(plan: VenuePlan, network: tuple[str
 
 @given(_plans(), st.sampled_from(NAMES), _outages, st.floats(0.0, 1.0), st.booleans(), SEEDS)
 def test_longer_outages_make_nothing_earlier(
-    plan: VenuePlan, name: str, outage: OutagePattern, part: float, black: bool, seed: int
+    plan: VenuePlan, name: str, outage: OutagePattern, part: float, is_blackout: bool, seed: int
 ) -> None:
     shorter = replace(outage, down_s=max(1.0, outage.down_s * part))
 
-    def having(found: OutagePattern | None) -> CloneSample:
+    def sample_with(found: OutagePattern | None) -> CloneSample:
         zones = [
-            zone if zone.name != name else replace(zone, blackout=found) if black else replace(zone, outage=found)
+            zone if zone.name != name else replace(zone, blackout=found) if is_blackout else replace(zone, outage=found)
             for zone in plan.zones
         ]
         return simulate_clone(replace(plan, zones=tuple(zones)), seed)
 
-    assert _none_later(having(shorter), having(outage))
-    assert _none_later(having(None), having(shorter))
+    assert _none_later(sample_with(shorter), sample_with(outage))
+    assert _none_later(sample_with(None), sample_with(shorter))
 
 
 @given(_plans(), SEEDS)
-def test_bars_refuse_one_after_the_other_and_nobody_spends_more_than_there_is(plan: VenuePlan, seed: int) -> None:
+def test_detection_times_are_ordered_and_spending_is_bounded(plan: VenuePlan, seed: int) -> None:
     sample = simulate_clone(plan, seed)
     assert 0 <= sample.first_bar_s <= sample.both_bars_s <= sample.every_reader_s
     assert 0 <= sample.spent_minor <= plan.money.balance_minor
@@ -119,19 +119,17 @@ def test_bars_refuse_one_after_the_other_and_nobody_spends_more_than_there_is(pl
 
 @settings(max_examples=40)
 @given(_plans(), st.sampled_from(NAMES), st.floats(0.0, 3600.0), SEEDS)
-def test_earliest_arrivals_are_those_of_relaxing_over_every_contact(
-    plan: VenuePlan, zone: str, at_s: float, seed: int
-) -> None:
+def test_earliest_arrivals_match_bellman_ford(plan: VenuePlan, zone: str, at_s: float, seed: int) -> None:
     world = ContactGraph(plan, seed)
     origin = world.zones.index(zone)
     known = [inf] * len(world._edges)
-    known[origin] = _handed_over(_joint(world._local[origin]), at_s)
-    contacts = [(node, other, _joint(needed)) for node, edges in enumerate(world._edges) for other, needed in edges]
+    known[origin] = _delivery_time(_intersect(world._local[origin]), at_s)
+    contacts = [(node, other, _intersect(needed)) for node, edges in enumerate(world._edges) for other, needed in edges]
     changed = True
     while changed:
         changed = False
         for node, other, joint in contacts:
-            there = _handed_over(joint, known[node])
+            there = _delivery_time(joint, known[node])
             if there < known[other]:
                 known[other], changed = there, True
     found = world.earliest_arrivals(zone, at_s)
@@ -139,12 +137,12 @@ def test_earliest_arrivals_are_those_of_relaxing_over_every_contact(
     assert all(slow == pytest.approx(fast) for slow, fast in near)
 
 
-def _joint(needed: Sequence[UpTimes]) -> list[tuple[float, float]]:
-    """All intervals in which everything needed is up, by cutting whole lists of intervals with each other."""
+def _intersect(needed: Sequence[UpTimes]) -> list[tuple[float, float]]:
+    """Return the intervals in which all required links are up."""
     joint = [(-inf, inf)]
     for times in needed:
-        cut = [(max(start, low), min(end, high)) for low, high in _intervals(times) for start, end in joint]
-        joint = sorted((start, end) for start, end in cut if start < end)
+        overlaps = [(max(start, low), min(end, high)) for low, high in _intervals(times) for start, end in joint]
+        joint = sorted((start, end) for start, end in overlaps if start < end)
     return joint
 
 
@@ -155,12 +153,12 @@ def _intervals(times: UpTimes) -> list[tuple[float, float]]:
     return list(takewhile(lambda interval: interval[0] < inf, found))
 
 
-def _handed_over(joint: Sequence[tuple[float, float]], at_s: float) -> float:
+def _delivery_time(joint: Sequence[tuple[float, float]], at_s: float) -> float:
     ready = (max(at_s, start + CONTACT_SETUP_S) for start, end in joint if max(at_s, start + CONTACT_SETUP_S) < end)
     return min(ready, default=inf) + GOSSIP_S
 
 
-# -- The same everywhere -----------------------------------------------------------------------------------------------
+# -- Determinism -------------------------------------------------------------------------------------------------------
 
 _PROGRAM: Final = """
 import json
@@ -177,12 +175,12 @@ _DIGEST: Final = "8f165a3b0399771682fc64ddc6f589fd956c34fd007e218f882a629f199967
 @pytest.mark.full
 def test_same_seed_gives_the_same_figures_in_every_process(hash_seed: str) -> None:
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(TREE)}
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", _PROGRAM], capture_output=True, text=True, check=True, env=environment, cwd=TREE
     )
-    figures = json.loads(done.stdout)
+    figures = json.loads(result.stdout)
     assert figures["samples"] == 200
-    assert hashlib.sha256(done.stdout.encode()).hexdigest() == _DIGEST
+    assert hashlib.sha256(result.stdout.encode()).hexdigest() == _DIGEST
 
 
 def test_another_seed_gives_other_figures() -> None:

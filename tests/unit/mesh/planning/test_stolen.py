@@ -1,11 +1,7 @@
 """The stolen-device exposure bound: worked examples, and simulation with the readers' own rules."""
 
-from __future__ import annotations
-
-import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 from click.testing import CliRunner
@@ -32,7 +28,8 @@ from mesh.planning.stolen import CashSource, ChipKind, StolenDeviceExposure
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
-from tests.counter import MAC_KEY, Chip, Counter, World, greens
+from tests.counter import MAC_KEY, World, greens
+from tests.unit.mesh.planning.test_exposure import figures
 
 LIMITS = OfflineLimits(
     ceiling_minor=6000, taps_max=20, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0
@@ -40,17 +37,17 @@ LIMITS = OfflineLimits(
 STOLEN = StolenDeviceExposure(LIMITS, 2000, readers=4, sales_per_reader_minute=1.5, revoked_s=600.0)
 
 
-# -- By hand -------------------------------------------------------------------------------------------------------
+# -- Worked examples -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.proves("S1.9")
-def test_four_readers_sell_sixteen_times_in_ten_minutes_for_the_cap_each_time() -> None:
+def test_sales_exposure_is_taps_times_the_cap():
     assert (STOLEN.tap_minor, STOLEN.taps, STOLEN.exposure_minor) == (2000, 4 * 16, 128_000)
     assert (STOLEN.dominant.factor, STOLEN.dominant.exposure_minor) == (ExposureFactor.CAP, 64_000)
 
 
 @pytest.mark.proves("S1.9")
-def test_two_tills_pay_out_for_ten_minutes_and_none_beyond_its_cap() -> None:
+def test_cash_exposure_is_bounded_by_the_payout_caps():
     stolen = replace(STOLEN, tills=2, limits=replace(LIMITS, ceiling_minor=3000))
     assert [stolen.payout_minor(source) for source in CashSource] == [20_000, 3000]
     assert [stolen.cash_minor(source) for source in CashSource] == [2 * 16 * 20_000, 2 * 16 * 3000]
@@ -60,7 +57,7 @@ def test_two_tills_pay_out_for_ten_minutes_and_none_beyond_its_cap() -> None:
     assert capped.total_minor == 128_000 + 60_000
 
 
-def test_ceiling_below_the_cap_bounds_each_tap() -> None:
+def test_ceiling_below_the_cap_bounds_each_tap():
     low = replace(STOLEN, limits=replace(LIMITS, ceiling_minor=500))
     assert (low.tap_minor, low.dominant.factor) == (500, ExposureFactor.CEILING)
 
@@ -68,21 +65,20 @@ def test_ceiling_below_the_cap_bounds_each_tap() -> None:
 # -- Played with the readers' own rules ----------------------------------------------------------------------------
 
 
-def lone(world: World, number: int) -> list[Counter]:
+def isolated_bars(world, number):
     """Return readers that are isolated from each other."""
     return [world.counter(f"bar {at}", Role.READER, view=WristbandsView()) for at in range(number)]
 
 
-def spent(bar: Counter, chip: Chip, amount_minor: int) -> int:
+def spend(bar, chip, amount_minor):
     bar.sale(amount_minor)
     taken = sum(green.intent.amount_minor for green in greens(bar.hold(chip)))
     bar.cancel()
     return taken
 
 
-def limited(cap: int, ceiling: int, taps: int) -> World:
+def limited(cap, ceiling, taps):
     world = World()
-    assert world.terms is not None
     stated = ConfiguredLimits(offline_ceiling_minor=ceiling, offline_taps_max=taps)
     world.terms = replace(world.terms, per_tap_cap_minor=cap, stated=stated)
     return world
@@ -91,11 +87,11 @@ def limited(cap: int, ceiling: int, taps: int) -> World:
 class Thief:
     """Forges wristband records with a stolen reader's key."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world):
         self.device = world.device("stolen", Role.READER)
         self.event = world.event
 
-    def write(self, chip: Chip, seq: int, used_up: int, allowance_seq: int, balance: int = 10_000_000) -> None:
+    def write(self, chip, seq, used_up, allowance_seq, balance=10_000_000):
         """Write a large balance with the given offline usage."""
         is_small = len(chip.slots[0]) != len(BLANK_SLOT)
         version = PACKED_VERSION if is_small else RECORD_VERSION
@@ -118,11 +114,11 @@ class Thief:
 @pytest.mark.parametrize("chip", ChipKind)
 @settings(max_examples=25, deadline=None)
 @given(data=st.data())
-def test_bound_holds_and_a_greedy_thief_reaches_it(chip: ChipKind, data: st.DataObject) -> None:
+def test_bound_holds_and_a_greedy_thief_reaches_it(chip, data):
     cap, ceiling = data.draw(st.integers(1, 60)), data.draw(st.integers(0, 60))
     world = limited(cap, ceiling, taps=data.draw(st.integers(1, 3)))
-    bars, thief = lone(world, 2), Thief(world)
-    bound = StolenDeviceExposure(world.terms.limits, cap, readers=2, sales_per_reader_minute=1.0, revoked_s=120.0)  # type: ignore[union-attr]
+    bars, thief = isolated_bars(world, 2), Thief(world)
+    bound = StolenDeviceExposure(world.terms.limits, cap, readers=2, sales_per_reader_minute=1.0, revoked_s=120.0)
     wristbands = [world.chip(0, is_small=chip is ChipKind.NTAG) for _ in range(2)]
     played = greedy = 0
     for at in range(bound.taps):
@@ -130,30 +126,27 @@ def test_bound_holds_and_a_greedy_thief_reaches_it(chip: ChipKind, data: st.Data
         if data.draw(st.booleans()):
             seq = data.draw(st.integers(2, 200))
             thief.write(band, seq, data.draw(st.integers(0, 60)), data.draw(st.integers(1, seq)))
-        played += spent(bar, band, data.draw(st.integers(1, 70)))
-    for at in range(bound.taps):  # each time another wristband: so no limit on taps, nor on their pace, is in the way
+        played += spend(bar, band, data.draw(st.integers(1, 70)))
+    for at in range(bound.taps):  # A fresh wristband for each tap evades the tap count and velocity limits.
         fresh = world.chip(0, is_small=chip is ChipKind.NTAG)
         thief.write(fresh, 100, used_up=0, allowance_seq=100)
-        greedy += spent(bars[at % 2], fresh, bound.tap_minor + 1) or spent(bars[at % 2], fresh, bound.tap_minor)
+        greedy += spend(bars[at % 2], fresh, bound.tap_minor + 1) or spend(bars[at % 2], fresh, bound.tap_minor)
     assert played <= bound.exposure_minor == greedy
 
 
 @pytest.mark.proves("S1.9")
 @settings(max_examples=25, deadline=None)
 @given(cap=st.integers(1, 40), ceiling=st.integers(1, 99), taps=st.integers(1, 4), parts=st.integers(2, 4))
-def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
-    cap: int, ceiling: int, taps: int, parts: int
-) -> None:
-    """Each lone bar is asked for the most that it gives, until it gives nothing."""
+def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(cap, ceiling, taps, parts):
+    """A clone spends greedily at each isolated bar until it is declined."""
     world = limited(cap, ceiling, taps)
-    assert world.terms is not None
     threat = CloneThreat(world.terms.limits, cap, balance_minor=None, wristbands=1, noticed_s=3600.0, pace_s=60.0)
     rich = world.chip(1_000_000)
     stolen = []
-    for bar in lone(world, parts):
+    for bar in isolated_bars(world, parts):
         copy, took = rich.clone(), 0
         for amount in [cap + 1, *[cap] * taps, *range(cap, 0, -1)]:
-            took += spent(bar, copy, amount)
+            took += spend(bar, copy, amount)
         stolen.append(took)
     assert sum(stolen) - min(stolen) == compute_exposure(threat, zones=1, readers=parts).worst.exposure_minor
 
@@ -161,8 +154,8 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
 @pytest.mark.proves("C2", "S1.9")
 @pytest.mark.parametrize("chip", ChipKind)
 def test_only_offline_tills_pay_out_forged_balances_up_to_the_ceiling(
-    chip: ChipKind,
-) -> None:
+    chip,
+):
     world = limited(cap=2000, ceiling=6000, taps=20)
     till, thief = world.counter("till", Role.TILL), Thief(world)
     paid = {}
@@ -180,53 +173,41 @@ def test_only_offline_tills_pay_out_forged_balances_up_to_the_ceiling(
     assert paid == {("cut off", 6001): 0, ("cut off", 6000): 6000, ("asks", 6001): 0, ("asks", 6000): 0}
 
 
-# -- As people see it ----------------------------------------------------------------------------------------------
-
-
-def figures(*arguments: str) -> dict[str, Any]:
-    done = CliRunner().invoke(exposure, [*arguments, "--json"])
-    assert done.exit_code == 0, done.output
-    found: dict[str, Any] = json.loads(done.stdout)
-    return found
+# -- Command output ------------------------------------------------------------------------------------------------
 
 
 VENUE = ("--zone", "main=4", "--per-tap-cap", "20")
 
 
-def test_larger_danger_is_named_with_its_limit() -> None:
-    found = figures(*VENUE)
-    assert (found["worst"], found["stolen"]["dominant"]) == ("stolen", "cap")
-    assert found["stolen"]["exposure_minor"] == 4 * 91 * 2000
-    assert found["worst_minor"] == found["stolen"]["total_minor"] == 4 * 91 * 2000 + 500 * 2000
+def test_report_names_the_larger_threat_and_its_limit():
+    report = figures(*VENUE)
+    assert (report["worst"], report["stolen"]["dominant"]) == ("stolen", "cap")
+    assert report["stolen"]["exposure_minor"] == 4 * 91 * 2000
+    assert report["worst_minor"] == report["stolen"]["total_minor"] == 4 * 91 * 2000 + 500 * 2000
     soon = figures(*VENUE, "--revoked", "10s")
     assert (soon["worst"], soon["worst_minor"]) == ("copies", soon["exposure_minor"])
 
 
-def test_report_lists_the_devices_that_can_forge_each_chip(tmp_path: Path) -> None:
+def test_example_report_matches_the_documentation_and_lists_each_chip(tmp_path):
     plan = tmp_path / "venue-plan.toml"
     plan.write_text(EXAMPLE, encoding="utf-8")
-    words = " ".join(CliRunner().invoke(exposure, [str(plan)]).stdout.split())
+    output = CliRunner().invoke(exposure, [str(plan)]).stdout
+    chapter = (Path(__file__).parents[4] / "docs" / "PLANNING.md").read_text(encoding="utf-8")
+    assert "\n".join(line.rstrip() for line in output.splitlines()) in chapter
+    words = " ".join(output.split())
     assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words
     assert "ntag wristbands: any device of the event 3458 20.00 69160.00" in words
     assert "up to EUR 79160.00" in words and "EUR 69160.00 in sales and EUR 10000.00 in cash" in words
     assert "The limit that decides there is the per-tap cap: half of it leaves EUR 34580.00." in words
 
 
-def test_limits_of_an_event_are_its_worst_case_and_only_its_chips_are_named(tmp_path: Path) -> None:
+def test_report_uses_the_venues_limits_and_chips(tmp_path):
     event = str(tmp_path / "event")
-    made = CliRunner().invoke(venue, ["init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50"])
-    assert made.exit_code == 0, made.output
-    found = figures("--venue", event, "--zone", "north=6")
-    assert (found["exposure_minor"], found["dominant"]) == (10 * 5 * 3 * 5000, "ceiling")
-    assert set(found["stolen"]["chips"]) == {"iso-dep", "ntag"}
+    result = CliRunner().invoke(venue, ["init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50"])
+    assert result.exit_code == 0, result.output
+    report = figures("--venue", event, "--zone", "north=6")
+    assert (report["exposure_minor"], report["dominant"]) == (10 * 5 * 3 * 5000, "ceiling")
+    assert set(report["stolen"]["chips"]) == {"iso-dep", "ntag"}
     threat = CloneThreat(LIMITS, 2000, balance_minor=None, wristbands=1, noticed_s=600.0, pace_s=60.0)
     without = replace(STOLEN, chips=(ChipKind.ISO_DEP,))
     assert "ntag" not in " ".join(explain_theft(compute_exposure(threat, 1, 4), without, Currency("EUR", 2)))
-
-
-def test_documentation_shows_the_example_output(tmp_path: Path) -> None:
-    plan = tmp_path / "venue-plan.toml"
-    plan.write_text(EXAMPLE, encoding="utf-8")
-    chapter = (Path(__file__).parents[4] / "docs" / "PLANNING.md").read_text(encoding="utf-8")
-    shown = [line.rstrip() for line in CliRunner().invoke(exposure, [str(plan)]).stdout.splitlines()]
-    assert "\n".join(shown) in chapter

@@ -13,7 +13,7 @@ from mesh.web.http import BadHttp, Request, Response, exchange, serve_connection
 BODY = bytes(300_000)
 
 
-async def _ask(stream: trio.abc.Stream) -> Response:
+async def _post(stream: trio.abc.Stream) -> Response:
     request = Request("POST", "/v1/runs", {}, BODY)
     return await exchange(stream, h11.Connection(h11.CLIENT), request, host="x", body_bytes_max=1000)
 
@@ -25,7 +25,7 @@ async def _serve(stream: trio.abc.Stream) -> None:
     await serve_connection(stream, handle, lambda status, why: Response(status, "", b""), body_bytes_max=len(BODY))
 
 
-async def _carry(source: trio.abc.ReceiveStream, sink: trio.abc.SendStream, pause_s: float) -> None:
+async def _relay(source: trio.abc.ReceiveStream, sink: trio.abc.SendStream, pause_s: float) -> None:
     while data := await source.receive_some(10_000):
         await trio.sleep(pause_s)
         await sink.send_all(data)
@@ -36,21 +36,21 @@ async def test_slow_body_arrives_while_data_keeps_flowing(
 ) -> None:
     gateway, line = trio.testing.lockstep_stream_pair()
     far_end, service = trio.testing.lockstep_stream_pair()
-    began = trio.current_time()
+    started = trio.current_time()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_serve, service)
-        nursery.start_soon(_carry, line, far_end, 4.0)
-        nursery.start_soon(_carry, far_end, line, 0.0)
-        answer = await _ask(gateway)
+        nursery.start_soon(_relay, line, far_end, 4.0)
+        nursery.start_soon(_relay, far_end, line, 0.0)
+        response = await _post(gateway)
         nursery.cancel_scope.cancel()
-    assert answer.body == b"300000"
-    assert trio.current_time() - began > 2 * HTTP_REQUEST_S_MAX - 10
+    assert response.body == b"300000"
+    assert trio.current_time() - started > 2 * HTTP_REQUEST_S_MAX - 10
 
 
 async def test_stalled_connection_times_out(autojump_clock: trio.testing.MockClock) -> None:
     gateway, _ = trio.testing.lockstep_stream_pair()
     with trio.fail_after(HTTP_SILENCE_S_MAX + 1), pytest.raises(trio.TooSlowError):
-        await _ask(gateway)
+        await _post(gateway)
 
 
 async def test_server_crash_is_reported_as_a_disconnect() -> None:
@@ -58,4 +58,4 @@ async def test_server_crash_is_reported_as_a_disconnect() -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.aclose)
         with pytest.raises(BadHttp, match=r"^the connection closed"):
-            await _ask(gateway)
+            await _post(gateway)

@@ -21,11 +21,11 @@ async def record(venue: Path, text: str) -> tuple[dict[str, int], dict[str, str]
     for name, pin in pins.items():
         found = listed.with_pin(pin)
         assert found is not None and found.name == name
-    return {one.name: one.number for one in listed.cashiers}, pins
+    return {cashier.name: cashier.number for cashier in listed.cashiers}, pins
 
 
 @pytest.mark.proves("S3.13")
-async def test_people_keep_number_and_pin_from_list_to_list(tmp_path: Path) -> None:
+async def test_numbers_and_pins_persist_across_lists(tmp_path: Path) -> None:
     venue = Venue()
     write_office(venue, tmp_path, venue.device("bar", Role.READER))
     numbers, pins = await record(tmp_path, "Name;PIN\nAnna;712\nBen;\n")
@@ -36,19 +36,19 @@ async def test_people_keep_number_and_pin_from_list_to_list(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
-        ("name,pin\nAnna,12a4\n", "line 2: a PIN has 4 to 8 digits, not '12a4'"),
-        ("name,pin\nAnna,4711\nBen,4711\n", "line 3: its PIN is in line 2 already"),
-        ("name\nAnna\nANNA\n", "line 3: its name is in line 2 already"),
-        ("name\n", "there is nobody in it"),
-        ("who\nAnna\n", "there is no column 'name'"),
+        ("name,pin\nAnna,12a4\n", "line 2: a PIN must have 4 to 8 digits, not '12a4'"),
+        ("name,pin\nAnna,4711\nBen,4711\n", "line 3: the PIN duplicates line 2"),
+        ("name\nAnna\nANNA\n", "line 3: the name duplicates line 2"),
+        ("name\n", "the list has no staff"),
+        ("who\nAnna\n", "missing column 'name'"),
     ],
 )
-def test_mistakes_are_named_with_their_lines(text: str, said: str) -> None:
+def test_import_errors_give_line_numbers(text: str, message: str) -> None:
     with pytest.raises(BadStaffList, match=r"Nothing was published") as refused:
         read_staff(text.encode())
-    assert said in str(refused.value)
+    assert message in str(refused.value)
 
 
 @pytest.mark.parametrize(

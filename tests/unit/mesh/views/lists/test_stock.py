@@ -37,27 +37,27 @@ PRODUCTS = {"Beer": 1, "Fries": 2}
 # -- The list ------------------------------------------------------------------------------------------------------
 
 
-def test_list_is_read_as_people_write_it() -> None:
+def test_import_tolerates_titles_case_and_blank_cells() -> None:
     text = "Friday;;\nNumber;BAR;Product\n24;bar a;beer\n;Bar B;Beer\n\u22123;Bar C;Fries\n"
     assert read_stock(text.encode(), PRODUCTS, ["Bar A"]) == {("Bar A", 1): 24, ("Bar C", 2): -3}
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
-        ("bar,product\nA,Beer\n", "there is no column 'number'"),
+        ("bar,product\nA,Beer\n", "missing column 'number'"),
         ("bar,product,number\nA,Bear,1\n", "line 2: 'Bear' is not on the price list (did you mean 'Beer'?)"),
         ("bar,product,number\nA,Beer,1.5\n", "line 2: '1.5' is no whole number"),
         ("bar,product,number\nA,Beer,1000001\n", "is no whole number up to 1000000"),
-        ("bar,product,number\nA,Beer,1\nB,Beer,2\na,beer,2\n", "line 4: beer for A is in line 2 already"),
-        ("bar,product,number\n,Beer,1\n", "line 2: a device's name has 1 to 64 characters"),
-        ("bar,product,number\nA,Beer,0\n", "there is nothing in it"),
+        ("bar,product,number\nA,Beer,1\nB,Beer,2\na,beer,2\n", "line 4: beer for A duplicates line 2"),
+        ("bar,product,number\n,Beer,1\n", "line 2: a device's name must have 1 to 64 characters"),
+        ("bar,product,number\nA,Beer,0\n", "the list has no quantities"),
     ],
 )
-def test_mistakes_are_named_with_their_lines_and_nothing_is_recorded(text: str, said: str) -> None:
+def test_import_errors_give_line_numbers(text: str, message: str) -> None:
     with pytest.raises(BadStock, match="Nothing was recorded") as refused:
         read_stock(text.encode(), PRODUCTS, [])
-    assert said in str(refused.value)
+    assert message in str(refused.value)
 
 
 # -- The entry -----------------------------------------------------------------------------------------------------
@@ -117,7 +117,7 @@ def ledger(tmp_path: Path) -> Iterator[SqliteLedger]:
 
 
 def stocked(*ledgers: VenueLedger, beers: int) -> Register:
-    """A bar, and so many beers delivered there."""
+    """Record a delivery of beer in each ledger, and return the bar that received it."""
     office = Office(VENUE)
     office.deliver({("Bar A", 1): beers})
     for ledger in ledgers:
@@ -126,7 +126,7 @@ def stocked(*ledgers: VenueLedger, beers: int) -> Register:
 
 
 @pytest.mark.proves("S3.17")
-def test_last_one_sold_at_the_bar_and_online_is_oversold_by_one_by_name(ledger: SqliteLedger) -> None:
+def test_last_item_sold_at_the_bar_and_online_is_oversold(ledger: SqliteLedger) -> None:
     bar = stocked(ledger, beers=3)
     bar.sell({1: 2})
     ledger.accept(offered(bar.logs))
@@ -152,16 +152,16 @@ def test_last_one_sold_at_the_bar_and_online_is_oversold_by_one_by_name(ledger: 
     assert [row[2:] for row in withdrawal_rows([shelf])][1:] == [(1, "", 2, 0), (2, "", 1, 0), ("", "web-7", 1, 1)]
 
 
-def test_bar_that_sells_more_than_came_is_named_with_its_last_receipts(ledger: SqliteLedger) -> None:
+def test_overselling_report_lists_the_last_receipts(ledger: SqliteLedger) -> None:
     bar = stocked(ledger, beers=1)
     for _ in range(8):
         bar.sell({1: 1})
     ledger.accept(offered(bar.logs))
-    said = "oversold at Bar A: 7 Beer, 2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8"
-    assert next(stock_lines(ledger.stock(), [])) == said
+    message = "oversold at Bar A: 7 Beer, 2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8"
+    assert next(stock_lines(ledger.stock(), [])) == message
 
 
-def test_receipts_from_before_a_restart_that_have_not_come_are_told_and_then_stand_first(ledger: SqliteLedger) -> None:
+def test_missing_earlier_receipts_are_reported_and_sort_first_on_arrival(ledger: SqliteLedger) -> None:
     bar = stocked(ledger, beers=1)
     bar.sell({1: 1})
     bar.restart()
@@ -175,7 +175,7 @@ def test_receipts_from_before_a_restart_that_have_not_come_are_told_and_then_sta
     assert [shelf.oversold for shelf in ledger.stock()] == [[(2, 1)]]
 
 
-def test_order_of_the_shop_is_answered_the_same_for_ever(ledger: SqliteLedger) -> None:
+def test_shop_orders_are_idempotent(ledger: SqliteLedger) -> None:
     stocked(ledger, beers=2)
     wanted = ShopOrderRequest("web-1", "Bar A", "Beer", 3)
     refused = ledger.order(wanted)
@@ -200,7 +200,7 @@ def test_order_of_the_shop_is_answered_the_same_for_ever(ledger: SqliteLedger) -
     assert ledger.order(ShopOrderRequest("web-2", "Bar A", "beer", 1)).state == ShopOrderState.GIVEN_BACK
 
 
-def test_order_that_is_given_back_before_it_comes_takes_nothing(ledger: SqliteLedger) -> None:
+def test_cancellation_may_arrive_before_its_order(ledger: SqliteLedger) -> None:
     stocked(ledger, beers=2)
     ledger.give_back("web-1")
     assert ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 1)).state == ShopOrderState.GIVEN_BACK
@@ -214,12 +214,12 @@ def test_shop_is_refused_with_a_reason_once_there_are_too_many_orders(
     stocked(ledger, beers=9)
     first = ShopOrderRequest("web-1", "Bar A", "Beer", 1)
     ledger.order(first)
-    with pytest.raises(InvalidShopOrder, match="takes no more"):
+    with pytest.raises(InvalidShopOrder, match="reached its limit"):
         ledger.order(ShopOrderRequest("web-2", "Bar A", "Beer", 1))
     assert ledger.order(first).state == ShopOrderState.TAKEN
 
 
-def test_of_two_sales_with_one_nonce_the_same_counts_whichever_comes_first_and_wherever_rows_are(
+def test_duplicate_nonce_is_resolved_deterministically(
     ledger: SqliteLedger,
 ) -> None:
     bar = stocked(beers=9)
@@ -234,7 +234,7 @@ def test_of_two_sales_with_one_nonce_the_same_counts_whichever_comes_first_and_w
         assert one.stock()[0].line == ((1, 2),)
 
 
-def test_sale_that_breaks_a_rule_is_named_and_takes_nothing(ledger: SqliteLedger) -> None:
+def test_invalid_sale_is_quarantined_and_uses_no_stock(ledger: SqliteLedger) -> None:
     bar = stocked(ledger, beers=9)
     sale = bar.sell({1: 2})
     bar.logs[0].append(Kind.SALE, replace(sale, nonce=bytes(16), tenders=()).encode())
@@ -243,7 +243,7 @@ def test_sale_that_breaks_a_rule_is_named_and_takes_nothing(ledger: SqliteLedger
     assert ledger.stock()[0].left == 7
 
 
-def test_ledger_of_the_version_before_gets_its_stock_at_the_first_start(tmp_path: Path) -> None:
+def test_upgrade_rebuilds_the_stock(tmp_path: Path) -> None:
     path = tmp_path / "settlement.db"
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
         bar = stocked(ledger, beers=3)
@@ -261,7 +261,7 @@ def test_ledger_of_the_version_before_gets_its_stock_at_the_first_start(tmp_path
         assert before[0].left == 1
 
 
-def test_verify_finds_a_stock_that_is_not_what_the_entries_say(tmp_path: Path) -> None:
+def test_audit_detects_altered_stock(tmp_path: Path) -> None:
     path = tmp_path / "settlement.db"
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
         bar = stocked(ledger, beers=3)

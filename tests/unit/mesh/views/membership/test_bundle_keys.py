@@ -29,26 +29,25 @@ def box(letter: str) -> bytes:
 
 def body(generation: int, name: bytes, **boxes: str) -> bytes:
     """A BUNDLE_KEY body; `s5="a"` is a box of a's for the device with serial number 5."""
-    return encode_sealed_keys(KeyName(generation, name), {int(serial[1:]): box(one) for serial, one in boxes.items()})
+    return encode_sealed_keys(
+        KeyName(generation, name), {int(serial[1:]): box(value) for serial, value in boxes.items()}
+    )
 
 
 def view_of(*bodies: bytes, roles: frozenset[Role] = MANAGER) -> tuple[BundleKeysView, TrustView]:
-    """Entries of one log, from seq 1 on."""
+    """Fold `bodies` as one log, starting at seq 1."""
     trust = TrustView()
     trust.open_log(LOG, AUTHOR_SERIAL)
     trust.hold(LOG, 0, bytes(32), IDS)
     view = BundleKeysView(trust)
-    for seq, one in enumerate(bodies, 1):
-        view.fold(LOG, seq, IDS[seq], roles, one)
+    for seq, value in enumerate(bodies, 1):
+        view.fold(LOG, seq, IDS[seq], roles, value)
     return view, trust
 
 
 def revoke(trust: TrustView, serial: int, cut: int | None = None) -> None:
-    places = {} if cut is None else {LOG: Position(cut, IDS[cut])}
-    trust.revoke(RevocationStatement(serial, 1, places, repr((serial, cut)).encode()))
-
-
-# -- Bundle keys ---------------------------------------------------------------------------------------------------
+    cutoffs = {} if cut is None else {LOG: Position(cut, IDS[cut])}
+    trust.revoke(RevocationStatement(serial, 1, cutoffs, repr((serial, cut)).encode()))
 
 
 def test_before_the_first_key_there_is_none() -> None:
@@ -71,7 +70,7 @@ def test_current_key_has_the_highest_generation_then_the_smallest_id() -> None:
 
 
 @pytest.mark.proves("M7")
-def test_exposed_key_is_used_no_more_and_its_generation_still_counts() -> None:
+def test_exposed_key_is_retired_but_its_generation_is_not_reused() -> None:
     view, trust = view_of(body(1, LOW, s5="a"), body(2, LOW, s5="b"), body(2, LOW, s6="c"), body(3, LOW, s7="d"))
     revoke(trust, 7)
     assert (view.current(), view.generation()) == (KeyName(2, LOW), 3)
@@ -82,14 +81,14 @@ def test_exposed_key_is_used_no_more_and_its_generation_still_counts() -> None:
 
 
 @pytest.mark.proves("M7")
-def test_entries_outside_their_authors_cutoff_give_nobody_a_key_and_stay_readable() -> None:
+def test_key_published_after_the_cutoff_is_readable_but_not_current() -> None:
     view, trust = view_of(body(1, LOW, s5="a"), body(9, LOW, s5="b"))
     revoke(trust, AUTHOR_SERIAL, cut=1)
     assert (view.current(), view.generation()) == (KeyName(1, LOW), 1)
     assert view.boxes_for(5) == [(KeyName(1, LOW), box("a")), (KeyName(9, LOW), box("b"))]
 
 
-def test_two_entries_at_one_place_of_a_forked_log_are_both_read() -> None:
+def test_both_branches_of_a_fork_are_read() -> None:
     view, _ = view_of(body(1, LOW, s5="a"))
     view.fold(LOG, 1, IDS[7], MANAGER, body(1, LOW, s6="b"))
     view.fold(b"M" * 16, 1, IDS[1], MANAGER, body(2, LOW, s6="c"))
@@ -97,7 +96,7 @@ def test_two_entries_at_one_place_of_a_forked_log_are_both_read() -> None:
     assert view.boxes_for(5) == [(KeyName(1, LOW), box("a"))]
 
 
-def test_boxes_of_a_device_are_its_own_each_once_by_generation() -> None:
+def test_boxes_are_deduplicated_and_sorted_by_generation() -> None:
     bodies = [body(3, LOW, s5="a", s6="b"), body(1, HIGH, s5="c"), body(1, LOW, s5="d"), body(3, LOW, s5="a")]
     view, _ = view_of(*bodies, body(4, LOW, s6="e"))
     assert view.boxes_for(5) == [
@@ -125,11 +124,11 @@ def sealed_for(generation: int, *devices: EnrolledDevice) -> bytes:
     )
 
 
-def test_devices_without_a_box_are_live_no_couriers_and_listed_by_serial_number() -> None:
+def test_missing_recipients_exclude_couriers_and_revoked_devices() -> None:
     view, trust = view_of(sealed_for(1, BARS[1]), sealed_for(2, BARS[0]))
-    all_of_them = certificates(PHONE, BARS[2], BARS[1], BARS[0], OFFICE)
-    assert view.without_box(KeyName(1, LOW), all_of_them) == certificates(OFFICE, BARS[0], BARS[2])
-    assert view.without_box(KeyName(1, HIGH), all_of_them) == certificates(OFFICE, *BARS)
+    everyone = certificates(PHONE, BARS[2], BARS[1], BARS[0], OFFICE)
+    assert view.without_box(KeyName(1, LOW), everyone) == certificates(OFFICE, BARS[0], BARS[2])
+    assert view.without_box(KeyName(1, HIGH), everyone) == certificates(OFFICE, *BARS)
     revoke(trust, BARS[2].certificate.serial)
-    assert view.without_box(KeyName(1, LOW), all_of_them) == certificates(OFFICE, BARS[0])
-    assert view.entitled(all_of_them) == certificates(BARS[1], BARS[0], OFFICE)
+    assert view.without_box(KeyName(1, LOW), everyone) == certificates(OFFICE, BARS[0])
+    assert view.entitled(everyone) == certificates(BARS[1], BARS[0], OFFICE)

@@ -10,18 +10,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.entries.wristband_record import key_id
 from mesh.views.membership.devices import DevicesView
-from tests.factory import EnrolledDevice, Venue
+from tests.factory import Venue
 
-VENUE: Final = Venue("Bundle keys exactly")
+VENUE: Final = Venue("Devices")
 OFFICE: Final = VENUE.device("office", Role.MANAGER)
 BARS: Final = [VENUE.device(f"bar {number}", Role.READER) for number in range(3)]
 
 
-def certificates(*devices: EnrolledDevice) -> list[DeviceCertificate]:
-    return [device.certificate for device in devices]
-
-
-def test_device_is_known_by_its_certificate_whoever_published_it() -> None:
+def test_lookup_by_serial_and_key_id() -> None:
     view = DevicesView(VENUE.root)
     bar = BARS[0].certificate
     assert (view.by_serial(bar.serial), view.all(), view.sealing(key_id(bar.log_key))) == (None, [], [])
@@ -43,14 +39,14 @@ def test_malformed_and_foreign_certificates_are_ignored() -> None:
     assert view.all() == []
 
 
-def test_devices_are_listed_by_name_and_of_one_name_by_serial_number() -> None:
+def test_devices_are_sorted_by_name_then_serial() -> None:
     venue = Venue("Names")
     twins = [venue.device("north bar", Role.READER) for _ in range(2)]
     others = [venue.device(name, Role.READER) for name in ("south bar", "east bar")]
     view = DevicesView(venue.root)
     for device in (others[0], twins[1], others[1], twins[0]):
         view.add(device.certificate)
-    assert view.all() == certificates(others[1], *twins, others[0])
+    assert view.all() == [device.certificate for device in (others[1], *twins, others[0])]
 
 
 @pytest.mark.parametrize("role", list(Role))
@@ -64,7 +60,7 @@ def test_only_readers_and_tills_sign_wristband_records(role: Role) -> None:
 
 
 def test_two_keys_with_one_id_are_both_tried() -> None:
-    """Four bytes name a device in a record: of many devices, two may share them."""
+    """Key ids have four bytes, so they can collide."""
     view = DevicesView(VENUE.root)
     one = BARS[0].certificate
     same_key = DeviceCertificate(b"der", 10**6, "bar again", one.roles, bytes(32), one.log_key)

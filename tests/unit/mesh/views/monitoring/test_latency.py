@@ -56,7 +56,7 @@ def fold(view: LatencyView, log: LogWriter, first: int = 0, last: int | None = N
 
 
 @given(TAPS)
-def test_quantile_is_two_percent_off_at_most(durations: list[int]) -> None:
+def test_quantile_error_is_at_most_two_percent(durations: list[int]) -> None:
     distribution = Distribution()
     for microseconds in durations:
         distribution.add(microseconds)
@@ -66,9 +66,7 @@ def test_quantile_is_two_percent_off_at_most(durations: list[int]) -> None:
 
 
 @given(st.lists(TAPS, max_size=8), st.randoms(use_true_random=False))
-def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
-    readers: list[list[int]], chance: random.Random
-) -> None:
+def test_merging_is_commutative_and_idempotent(readers: list[list[int]], rng: random.Random) -> None:
     venue, view = Venue(), LatencyView()
     logs = []
     for number, durations in enumerate(readers):
@@ -76,18 +74,18 @@ def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
         for at in range(0, len(durations), 7):
             log.append(Kind.LATENCY, summarise_taps(tap(us) for us in durations[at : at + 7]).encode())
         logs.append(log)
-    pieces = [(log, seq) for log in logs for seq in range(len(log.entries))] * 2
-    chance.shuffle(pieces)
-    for log, seq in pieces:
+    deliveries = [(log, seq) for log in logs for seq in range(len(log.entries))] * 2
+    rng.shuffle(deliveries)
+    for log, seq in deliveries:
         fold(view, log, seq, seq + 1)
-    at_once = Distribution()
+    expected = Distribution()
     for microseconds in (us for durations in readers for us in durations):
-        at_once.add(microseconds)
+        expected.add(microseconds)
     merged = view.venue(everything)
-    assert merged.taps == at_once.count
+    assert merged.taps == expected.count
     if merged.taps:
-        assert merged.distributions[Measure.TOTAL].bins() == at_once.bins()
-    assert [one.latency.taps for one in view.readers(everything)] == [len(durations) for durations in readers]
+        assert merged.distributions[Measure.TOTAL].bins() == expected.bins()
+    assert [item.latency.taps for item in view.readers(everything)] == [len(durations) for durations in readers]
 
 
 @given(st.lists(st.tuples(DURATIONS_US, st.integers(0, LATENCY_US_MAX)), max_size=64))
@@ -191,4 +189,4 @@ def test_slow_tap_is_attributed_to_its_cause(waited: dict[str, int], blamed: Mea
     told(
         view, Venue().device("bar", Role.READER), [summarise_taps([*taps, tap(145_000, 99, **usual | waited)]).encode()]
     )
-    assert [one.measure for one in view.venue(everything).tail()] == [blamed]
+    assert [item.measure for item in view.venue(everything).tail()] == [blamed]

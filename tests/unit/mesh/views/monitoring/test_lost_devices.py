@@ -1,10 +1,6 @@
 """Reconstruction of a lost device's transactions from wristband records and other logs."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable
 from functools import partial
-from typing import Final
 
 import pytest
 
@@ -17,184 +13,172 @@ from mesh.views.membership.devices import DevicesView
 from mesh.views.monitoring.lost_devices import (
     EntryLocation,
     OperationTotal,
-    RecoveryReport,
     RecoveryView,
     UnverifiedRecord,
 )
 from mesh.views.wristbands.gaps import BLANK_WRISTBAND, Gap, KnownRecord, balance_last_seen, gap_ending_at, known_record
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband, seal
+from tests.factory import LogWriter, Venue, Wristband, seal
 
 pytestmark = pytest.mark.proves("B6")
-VENUE: Final = Venue("Lost disks")
-LOST: Final = VENUE.device("bar", Role.READER)
-OTHER: Final = VENUE.device("other bar", Role.READER)
-TILL: Final = VENUE.device("till", Role.READER, Role.TILL)
-GATEWAY: Final = VENUE.device("gateway", Role.GATEWAY)
-SETTLEMENT: Final = VENUE.device("settlement", Role.SETTLEMENT)
+VENUE = Venue("Lost disks")
+LOST = VENUE.device("bar", Role.READER)
+OTHER = VENUE.device("other bar", Role.READER)
+TILL = VENUE.device("till", Role.READER, Role.TILL)
+GATEWAY = VENUE.device("gateway", Role.GATEWAY)
+SETTLEMENT = VENUE.device("settlement", Role.SETTLEMENT)
 
 
-class Evening:
-    """A wristband with 50.00, and logs of which a part is held."""
+class Scenario:
+    """A wristband with 50.00, and the logs of a lost bar, another bar and a till."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.lost, self.other, self.till = LogWriter(LOST), LogWriter(OTHER), LogWriter(TILL)
         self.band = Wristband(VENUE, 1)
         self.band.issue(self.till, 5000)
 
-    def left(
-        self,
-        *more: LogWriter,
-        held: Iterable[int] = (0,),
-        of: EnrolledDevice = LOST,
-        statements: Iterable[bytes] = (),
-    ) -> RecoveryReport:
-        """What is recovered from these entries of the lost bar, and from everything of the others."""
-        parts = [(self.lost, held), *((log, range(len(log.entries))) for log in (self.other, self.till, *more))]
-        cards, devices = WristbandsView(), DevicesView(VENUE.root)
-        view = RecoveryView(cards, devices, VENUE.root)
+    def recover(self, *more, stored=(0,), of=LOST, statements=()):
+        """Build the report from the `stored` seqs of the lost bar's log and all entries of the other logs."""
+        parts = [(self.lost, stored), *((log, range(len(log.entries))) for log in (self.other, self.till, *more))]
+        wristbands, devices = WristbandsView(), DevicesView(VENUE.root)
+        view = RecoveryView(wristbands, devices, VENUE.root)
         for log, seqs in parts:
             genesis = parse_genesis(log.entries[0], VENUE.root)
-            cards.open_log(log.log_id, genesis)
+            wristbands.open_log(log.log_id, genesis)
             view.open_log(log.log_id, genesis)
             for seq in seqs:
-                run = validate_batch(log.log_id, [log.entries[seq]])
+                batch = validate_batch(log.log_id, [log.entries[seq]])
                 if genesis.lane is Lane.MONEY:
-                    cards.fold(run)
-                view.fold(run)
+                    wristbands.fold(batch)
+                view.fold(batch)
         for statement in statements:
-            cards.revoke(parse_revocation(statement, VENUE.root))
+            wristbands.revoke(parse_revocation(statement, VENUE.root))
         return view.recover({of.certificate.serial})
 
 
-def child_of(parent: KnownRecord, seq: int, balance: int, spent: int) -> KnownRecord:
+@pytest.fixture
+def scenario():
+    return Scenario()
+
+
+def child_of(parent, seq, balance, spent):
     return KnownRecord(b"x" * 16, seq, balance, spent, parent.hash[:8])
 
 
-def amounts(left: RecoveryReport) -> list[tuple[int | None, int | None]]:
-    return [(one.gap.spent_minor, one.gap.credited_minor) for one in left.shown]
+def amounts(report):
+    return [(write.gap.spent_minor, write.gap.credited_minor) for write in report.shown]
 
 
 # -- Witnessed records -------------------------------------------------------------------------------------------------
 
 
-def test_record_that_another_reader_read_tells_the_sale_that_wrote_it() -> None:
-    evening = Evening()
-    evening.band.sell(evening.lost, 650)
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    (one,) = left.shown
-    assert (one.card, one.gap, one.writer) == (evening.band.card, Gap(2, 2, 650, 0), LOST.certificate.serial)
-    assert one.shown_in == EntryLocation(evening.other.log_id, 1)
-    assert (left.held, left.together, left.perhaps, left.hearsay, left.given_up) == ((), (), (), (), ())
-    assert evening.left(held=(0, 1)).shown == ()
+def test_lost_sale_is_recovered_from_a_witnessed_record(scenario):
+    scenario.band.sell(scenario.lost, 650)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    (write,) = report.shown
+    assert (write.card, write.gap, write.writer) == (scenario.band.card, Gap(2, 2, 650, 0), LOST.certificate.serial)
+    assert write.shown_in == EntryLocation(scenario.other.log_id, 1)
+    assert (report.held, report.together, report.perhaps, report.hearsay, report.given_up) == ((), (), (), (), ())
+    assert scenario.recover(stored=(0, 1)).shown == ()
 
 
-def test_top_up_that_only_the_wristband_remembers_is_told_as_credit() -> None:
-    evening = Evening()
-    evening.band.sell(evening.other, 300)
-    left = evening.left(of=TILL)
-    assert left.shown == (), "its log is held"
+def test_lost_top_up_is_recovered_as_a_credit(scenario):
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover(of=TILL)
+    assert report.shown == (), "its log is stored"
     second = LogWriter(TILL, number=1)
-    evening.band.top_up(second, 2000)
-    evening.band.sell(evening.other, 100)
-    assert amounts(evening.left(of=TILL)) == [(0, 2000)]
+    scenario.band.top_up(second, 2000)
+    scenario.band.sell(scenario.other, 100)
+    assert amounts(scenario.recover(of=TILL)) == [(0, 2000)]
 
 
-def test_several_lost_taps_in_a_row_are_reported_together() -> None:
-    evening = Evening()
+def test_several_lost_taps_in_a_row_are_reported_together(scenario):
     for amount in (650, 200):
-        evening.band.sell(evening.lost, amount)
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    assert left.shown == ()
-    assert [one.gap for one in left.together] == [Gap(2, 3, 850, 0)]
+        scenario.band.sell(scenario.lost, amount)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    assert report.shown == ()
+    assert [write.gap for write in report.together] == [Gap(2, 3, 850, 0)]
 
 
-def test_gap_before_a_record_of_another_reader_is_only_perhaps_the_lost_ones() -> None:
-    evening = Evening()
-    evening.band.sell(evening.lost, 650)
-    evening.band.sell(LogWriter(OTHER, number=1), 200)
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    assert (left.shown, left.together) == ((), ())
-    assert [one.gap for one in left.perhaps] == [Gap(2, 3, 850, 0)]
+def test_gap_before_another_readers_record_is_uncertain(scenario):
+    scenario.band.sell(scenario.lost, 650)
+    scenario.band.sell(LogWriter(OTHER, number=1), 200)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    assert (report.shown, report.together) == ((), ())
+    assert [write.gap for write in report.perhaps] == [Gap(2, 3, 850, 0)]
 
 
 @pytest.mark.parametrize("forger", ["a bit", "another key", "a short seal"])
-def test_record_without_the_lost_devices_own_seal_is_hearsay_and_gives_nothing(forger: str) -> None:
-    evening = Evening()
-    evening.band.sell(evening.lost, 650)
-    record = evening.band.record
-    assert record is not None
-    sealed = evening.band.sealed
-    evening.band.sealed = {
+def test_record_without_the_lost_devices_signature_is_unverified(scenario, forger):
+    scenario.band.sell(scenario.lost, 650)
+    record = scenario.band.record
+    sealed = scenario.band.sealed
+    scenario.band.sealed = {
         "a bit": sealed[:-1] + bytes([sealed[-1] ^ 1]),
         "another key": seal(OTHER, record),
         "a short seal": sealed[: RECORD_BYTES + 8],
     }[forger]
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    assert (left.shown, left.together, left.perhaps) == ((), (), ())
-    assert left.hearsay == (UnverifiedRecord(evening.band.card, EntryLocation(evening.other.log_id, 1)),)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    assert (report.shown, report.together, report.perhaps) == ((), (), ())
+    assert report.hearsay == (UnverifiedRecord(scenario.band.card, EntryLocation(scenario.other.log_id, 1)),)
 
 
-def test_record_under_a_mac_is_hearsay_with_an_amount_and_counts_nothing() -> None:
-    evening = Evening()
-    evening.band = Wristband(VENUE, 2, mac_key=b"k" * 16)
-    evening.band.issue(evening.till, 5000)
-    evening.band.sell(evening.lost, 650)
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    assert (left.shown, left.together, left.perhaps, left.given_up) == ((), (), (), ())
-    assert left.hearsay == (
-        UnverifiedRecord(evening.band.card, EntryLocation(evening.other.log_id, 1), Gap(2, 2, 650, 0)),
+def test_mac_record_is_unverified_but_has_an_amount(scenario):
+    scenario.band = Wristband(VENUE, 2, mac_key=b"k" * 16)
+    scenario.band.issue(scenario.till, 5000)
+    scenario.band.sell(scenario.lost, 650)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    assert (report.shown, report.together, report.perhaps, report.given_up) == ((), (), (), ())
+    assert report.hearsay == (
+        UnverifiedRecord(scenario.band.card, EntryLocation(scenario.other.log_id, 1), Gap(2, 2, 650, 0)),
     )
-    assert evening.left(held=(0, 1)).hearsay == ()
+    assert scenario.recover(stored=(0, 1)).hearsay == ()
 
 
-def test_one_good_signature_is_enough_whatever_else_was_shown_of_that_record() -> None:
-    evening = Evening()
-    evening.band.sell(evening.lost, 650)
-    clone = evening.band.clone()
+def test_one_valid_signature_verifies_a_record(scenario):
+    scenario.band.sell(scenario.lost, 650)
+    clone = scenario.band.clone()
     clone.sealed = clone.sealed[:-1] + bytes([clone.sealed[-1] ^ 1])
-    clone.sell(evening.other, 100)
-    evening.band.sell(evening.other, 300)
-    left = evening.left()
-    assert amounts(left) == [(650, 0)]
-    assert left.shown[0].shown_in.seq == 2
-    assert left.hearsay == ()
+    clone.sell(scenario.other, 100)
+    scenario.band.sell(scenario.other, 300)
+    report = scenario.recover()
+    assert amounts(report) == [(650, 0)]
+    assert report.shown[0].shown_in.seq == 2
+    assert report.hearsay == ()
 
 
-def test_aborted_write_is_not_missing() -> None:
-    evening = Evening()
-    tap = evening.band.sell(evening.lost, 650)
-    evening.band.sell(evening.other, 300)
+def test_aborted_write_is_not_missing(scenario):
+    tap = scenario.band.sell(scenario.lost, 650)
+    scenario.band.sell(scenario.other, 300)
     later = LogWriter(LOST, number=1)
     later.abort(tap.tap_id, tap.written)
     stranger = LogWriter(OTHER, number=1)
     stranger.abort(tap.tap_id, tap.written)
-    assert amounts(evening.left(stranger)) == [(650, 0)], "nobody else can give it up"
-    left = evening.left(later)
-    assert left.shown == ()
-    assert [one.gap for one in left.given_up] == [Gap(2, 2, 650, 0)]
+    assert amounts(scenario.recover(stranger)) == [(650, 0)], "nobody else can abort it"
+    report = scenario.recover(later)
+    assert report.shown == ()
+    assert [write.gap for write in report.given_up] == [Gap(2, 2, 650, 0)]
 
 
-def test_gap_of_several_writes_of_a_cloned_wristband_has_no_amount_and_one_of_a_single_write_has() -> None:
-    evening = Evening()
-    clone = evening.band.clone()
-    clone.sell(evening.other, 100)
-    evening.band.sell(evening.lost, 650)
-    evening.band.sell(evening.other, 300)
-    assert amounts(evening.left()) == [(650, 0)]
-    clone.sell(evening.lost, 10)
-    clone.sell(evening.lost, 20)
-    clone.sell(evening.other, 30)
-    (unclear,) = [one for one in evening.left().shown if one.gap.spent_minor is None]
+def test_cloned_wristband_has_amounts_only_for_single_write_gaps(scenario):
+    clone = scenario.band.clone()
+    clone.sell(scenario.other, 100)
+    scenario.band.sell(scenario.lost, 650)
+    scenario.band.sell(scenario.other, 300)
+    assert amounts(scenario.recover()) == [(650, 0)]
+    clone.sell(scenario.lost, 10)
+    clone.sell(scenario.lost, 20)
+    clone.sell(scenario.other, 30)
+    (unclear,) = [write for write in scenario.recover().shown if write.gap.spent_minor is None]
     assert unclear.gap == Gap(4, 4, None, None)
 
 
-def test_record_that_does_not_add_up_has_no_amount() -> None:
+def test_inconsistent_record_has_no_amount():
     before = KnownRecord(b"b" * 16, 3, 1000, 500, b"p" * 8)
     child = partial(child_of, before)
     assert gap_ending_at(child(4, 700, 800), [before]) == Gap(4, 4, 300, 0)
@@ -210,86 +194,78 @@ def test_record_that_does_not_add_up_has_no_amount() -> None:
     assert gap_ending_at(child(6, 700, 800), twins) == Gap(6, 6, None, None)
 
 
-def test_limit_renewal_hides_the_amount_of_a_long_gap_only() -> None:
+def test_limit_renewal_hides_the_amount_of_a_long_gap_only():
     before = KnownRecord(b"b" * 16, 3, 1000, 500, b"p" * 8)
-    one = child_of(before, 4, 700, 300)._replace(allowance_seq=3)
-    assert gap_ending_at(one, [before]) == Gap(4, 4, 300, 0)
+    write = child_of(before, 4, 700, 300)._replace(allowance_seq=3)
+    assert gap_ending_at(write, [before]) == Gap(4, 4, 300, 0)
     several = child_of(before, 6, 700, 600)._replace(allowance_seq=4)
     assert gap_ending_at(several, [before]) == Gap(6, 6, None, None)
 
 
-def test_wristband_holds_what_its_newest_record_says() -> None:
+def test_last_seen_balance_comes_from_the_newest_record():
     old, new = KnownRecord(b"a" * 16, 1, 900, 0, bytes(8)), KnownRecord(b"b" * 16, 2, 300, 600, b"a" * 8)
     assert [balance_last_seen(known) for known in ([], [old], [new, old])] == [0, 900, 300]
 
 
-def test_known_record_is_named_by_sixteen_bytes_of_its_hash() -> None:
-    evening = Evening()
-    assert evening.band.record is not None
-    first = known_record(evening.band.record)
-    evening.band.sell(evening.other, 300)
-    assert evening.band.record is not None
-    assert known_record(evening.band.record).parent == first.hash[:8]
+def test_known_record_is_named_by_sixteen_bytes_of_its_hash(scenario):
+    first = known_record(scenario.band.record)
+    scenario.band.sell(scenario.other, 300)
+    assert known_record(scenario.band.record).parent == first.hash[:8]
     assert (len(first.hash), first.seq, first.balance, first.spent) == (16, 1, 5000, 0)
 
 
 # -- Stored taps -------------------------------------------------------------------------------------------------------
 
 
-def test_stored_and_invalid_taps_are_summed() -> None:
-    evening = Evening()
-    taps = [evening.band.sell(evening.lost, amount) for amount in (650, 200)]
-    evening.lost.abort(taps[1].tap_id, taps[1].written)
-    left = evening.left(held=range(4))
-    assert left.held == (OperationTotal(Operation.SALE, 2, 850),)
-    assert left.not_counted == (OperationTotal(Operation.SALE, 1, 200),)
-    assert [(log.entries, log.known_entries, log.missing) for log in left.logs] == [(4, 4, 0)]
-    (log,) = left.logs
-    assert log.first_time_ms is not None and log.last_time_ms is not None
+def test_stored_and_invalid_taps_are_summed(scenario):
+    taps = [scenario.band.sell(scenario.lost, amount) for amount in (650, 200)]
+    scenario.lost.abort(taps[1].tap_id, taps[1].written)
+    report = scenario.recover(stored=range(4))
+    assert report.held == (OperationTotal(Operation.SALE, 2, 850),)
+    assert report.not_counted == (OperationTotal(Operation.SALE, 1, 200),)
+    assert [(log.entries, log.known_entries, log.missing) for log in report.logs] == [(4, 4, 0)]
+    (log,) = report.logs
     assert log.last_time_ms - log.first_time_ms == 3000
 
 
-def test_revocation_cutoff_reveals_missing_entries() -> None:
-    evening = Evening()
+def test_revocation_cutoff_reveals_missing_entries(scenario):
     for amount in (650, 200):
-        evening.band.sell(evening.lost, amount)
-    evening.band.sell(evening.other, 300)
-    statement = VENUE.revocation(LOST, (evening.lost, 2))
-    left = evening.left(held=(0, 1), statements=[statement])
-    assert left.revoked == {LOST.certificate.serial}
-    assert [(log.entries, log.missing) for log in left.logs] == [(2, 1)]
-    assert amounts(left) == [(200, 0)]
-    assert evening.left(held=(0, 1)).revoked == frozenset()
+        scenario.band.sell(scenario.lost, amount)
+    scenario.band.sell(scenario.other, 300)
+    statement = VENUE.revocation(LOST, (scenario.lost, 2))
+    report = scenario.recover(stored=(0, 1), statements=[statement])
+    assert report.revoked == {LOST.certificate.serial}
+    assert [(log.entries, log.missing) for log in report.logs] == [(2, 1)]
+    assert amounts(report) == [(200, 0)]
+    assert scenario.recover(stored=(0, 1)).revoked == frozenset()
 
 
 # -- Missing entries ---------------------------------------------------------------------------------------------------
 
 
-def test_later_log_of_the_same_device_says_how_long_the_earlier_was_and_nobody_elses_does() -> None:
-    evening = Evening()
+def test_only_the_same_devices_later_log_reveals_a_logs_length(scenario):
     for amount in (650, 200, 100):
-        evening.band.sell(evening.lost, amount)
-    later = LogWriter(LOST, number=1, known=[evening.lost])
-    liar = LogWriter(OTHER, number=1, known=[evening.lost])
-    assert [log.missing for log in evening.left(liar, held=(0, 2)).logs] == [1], "the hole before seq 2, and no more"
-    missing = {log.log_id: log.missing for log in evening.left(later, held=(0, 2)).logs}
-    assert missing == {evening.lost.log_id: 2, later.log_id: 0}
+        scenario.band.sell(scenario.lost, amount)
+    later = LogWriter(LOST, number=1, known=[scenario.lost])
+    liar = LogWriter(OTHER, number=1, known=[scenario.lost])
+    assert [log.missing for log in scenario.recover(liar, stored=(0, 2)).logs] == [1], (
+        "the gap before seq 2, and no more"
+    )
+    missing = {log.log_id: log.missing for log in scenario.recover(later, stored=(0, 2)).logs}
+    assert missing == {scenario.lost.log_id: 2, later.log_id: 0}
 
 
-def test_log_of_which_nothing_is_stored_is_missed_whole() -> None:
-    evening = Evening()
+def test_entirely_missing_log_is_reported(scenario):
     gone = LogWriter(LOST, number=7)
     gone.abort(bytes(16), bytes(42))
     later = LogWriter(LOST, number=8, known=[gone])
-    (log,) = [log for log in evening.left(later).logs if log.log_id == gone.log_id]
+    (log,) = [log for log in scenario.recover(later).logs if log.log_id == gone.log_id]
     assert (log.lane, log.entries, log.known_entries, log.missing_sales_minor) == (None, 0, 2, None)
 
 
-def receipted(
-    log: LogWriter, sum_minor: int, *, by: EnrolledDevice = SETTLEMENT, count: int | None = None
-) -> LogWriter:
-    """A gateway's control log that holds a receipt about everything in `log`."""
-    receipt = Acknowledgement(
+def acknowledge(log, sum_minor, *, by=SETTLEMENT, count=None):
+    """Return a gateway's control log with an acknowledgement of all of `log`."""
+    ack = Acknowledgement(
         log_id=log.log_id,
         head_seq=log.head_seq,
         head_id=log.head_id,
@@ -302,43 +278,48 @@ def receipted(
         certificate=by.certificate.der,
     )
     control = LogWriter(GATEWAY, Lane.CONTROL, number=1)
-    control.append(Kind.RECEIPT, sign_acknowledgement(by.sign, receipt))
+    control.append(Kind.RECEIPT, sign_acknowledgement(by.sign, ack))
     return control
 
 
-def test_acknowledgement_gives_the_sum_of_missing_sales() -> None:
-    evening = Evening()
+def test_acknowledgement_gives_the_sum_of_missing_sales(scenario):
     for amount in (650, 200, 100):
-        evening.band.sell(evening.lost, amount)
-    (log,) = evening.left(receipted(evening.lost, 950), held=(0, 1)).logs
+        scenario.band.sell(scenario.lost, amount)
+    (log,) = scenario.recover(acknowledge(scenario.lost, 950), stored=(0, 1)).logs
     assert (log.missing, log.missing_sales_minor) == (2, 300)
-    (whole,) = evening.left(receipted(evening.lost, 950), held=range(4)).logs
+    (whole,) = scenario.recover(acknowledge(scenario.lost, 950), stored=range(4)).logs
     assert (whole.missing, whole.missing_sales_minor) == (0, None)
-    (forked,) = evening.left(receipted(evening.lost, 950, count=9), held=(0, 1)).logs
+    (forked,) = scenario.recover(acknowledge(scenario.lost, 950, count=9), stored=(0, 1)).logs
     assert (forked.missing, forked.missing_sales_minor) == (2, None)
 
 
-def test_untrusted_acknowledgement_is_ignored() -> None:
-    evening = Evening()
+def test_untrusted_acknowledgement_is_ignored(scenario):
     for amount in (650, 200):
-        evening.band.sell(evening.lost, amount)
-    (log,) = evening.left(receipted(evening.lost, 850, by=OTHER), held=(0, 1)).logs
+        scenario.band.sell(scenario.lost, amount)
+    (log,) = scenario.recover(acknowledge(scenario.lost, 850, by=OTHER), stored=(0, 1)).logs
     assert log.missing == 0
-    (log,) = evening.left(receipted(evening.lost, 850), held=(0, 1), statements=[VENUE.revocation(SETTLEMENT)]).logs
+    (log,) = scenario.recover(
+        acknowledge(scenario.lost, 850), stored=(0, 1), statements=[VENUE.revocation(SETTLEMENT)]
+    ).logs
     assert log.missing == 0
 
 
 # -- Untraceable sales -------------------------------------------------------------------------------------------------
 
 
-def test_unseen_sales_are_bounded_by_balances_except_for_tills() -> None:
-    evening = Evening()
-    evening.band.sell(evening.other, 300)
-    evening.band.sell(evening.lost, 4000)
-    assert evening.left().unseen_sales_minor_max == 4700
-    assert evening.left(of=TILL).unseen_sales_minor_max is None
+def test_unseen_sales_are_bounded_by_balances_except_for_tills(scenario):
+    scenario.band.sell(scenario.other, 300)
+    scenario.band.sell(scenario.lost, 4000)
+    assert scenario.recover().unseen_sales_minor_max == 4700
+    assert scenario.recover(of=TILL).unseen_sales_minor_max is None
 
 
-def test_device_of_which_nothing_was_ever_heard_has_nothing() -> None:
-    left = Evening().left(of=VENUE.device("never on", Role.READER))
-    assert (left.devices, left.logs, left.held, left.shown, left.unseen_sales_minor_max) == ((), (), (), (), None)
+def test_unknown_device_has_an_empty_report():
+    report = Scenario().recover(of=VENUE.device("never on", Role.READER))
+    assert (report.devices, report.logs, report.held, report.shown, report.unseen_sales_minor_max) == (
+        (),
+        (),
+        (),
+        (),
+        None,
+    )

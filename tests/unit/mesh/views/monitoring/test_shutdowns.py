@@ -27,12 +27,12 @@ def head(log: LogWriter) -> KnownHead:
     return KnownHead(log.log_id, log.head_seq, log.head_id)
 
 
-def seen(*logs: LogWriter) -> list[tuple[str, KnownHead | None, int]]:
+def shutdowns(*logs: LogWriter) -> list[tuple[str, KnownHead | None, int]]:
     """Return the stopped readers, with their money log heads and numbers of unfinished taps."""
     views = DeviceViews(VENUE.root)
     for log in logs:
         views.fold(validate_batch(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root), None)
-    return [(one.device.name, one.money, len(one.unfinished)) for one in views.ends.ended(views.trust.counts)]
+    return [(end.device.name, end.money, len(end.unfinished)) for end in views.ends.ended(views.trust.counts)]
 
 
 def test_restart_supersedes_the_end_entry() -> None:
@@ -42,28 +42,30 @@ def test_restart_supersedes_the_end_entry() -> None:
     for body in end_bodies(head(money), [tap(1), tap(2)]):
         first.append(Kind.END, body.encode())
     for order in permutations([money, first, latency]):
-        assert seen(*order) == [("bar", head(money), 2)], "a log that was opened before the end is of the same start"
+        assert shutdowns(*order) == [("bar", head(money), 2)], (
+            "a log that was opened before the end is of the same start"
+        )
     again = LogWriter(BAR, number=1, known=[money, first, latency])
     for order in permutations([money, first, again]):
-        assert seen(*order) == []
+        assert shutdowns(*order) == []
     closed = LogWriter(BAR, Lane.CONTROL, number=2, known=[money, first, latency, again])
     closed.append(Kind.END, EndBody(head(again), (tap(2),)).encode())
-    assert seen(money, first, latency, again, closed) == [("bar", head(again), 1)]
+    assert shutdowns(money, first, latency, again, closed) == [("bar", head(again), 1)]
 
 
-def test_all_that_a_reader_can_leave_open_is_listed() -> None:
+def test_maximum_number_of_unfinished_taps_is_listed() -> None:
     log = LogWriter(BAR, Lane.CONTROL)
     bodies = end_bodies(None, [tap(number) for number in range(OPEN_INTENTS_MAX)])
     for body in bodies:
         log.append(Kind.END, body.encode())
     assert len(bodies) == OPEN_INTENTS_MAX / UNFINISHED_PER_END_MAX
-    assert seen(log) == [("bar", None, OPEN_INTENTS_MAX)]
+    assert shutdowns(log) == [("bar", None, OPEN_INTENTS_MAX)]
 
 
 def test_end_entries_of_other_roles_are_ignored() -> None:
     gateway = LogWriter(VENUE.device("gateway", Role.GATEWAY), Lane.CONTROL)
     gateway.append(Kind.END, EndBody(None, ()).encode())
-    assert seen(gateway) == []
+    assert shutdowns(gateway) == []
 
 
 @pytest.mark.parametrize(
@@ -86,4 +88,4 @@ def test_body_that_breaks_its_rules_is_refused(body: bytes) -> None:
         decode_end(body)
     log = LogWriter(BAR, Lane.CONTROL)
     log.append(Kind.END, body)
-    assert seen(log) == []
+    assert shutdowns(log) == []

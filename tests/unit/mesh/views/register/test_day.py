@@ -33,7 +33,7 @@ class Register:
         self.log = LogWriter(self.venue.device("B07", Role.READER, Role.TILL))
         self.number = 405
 
-    def sells(
+    def sell(
         self,
         cashier: int,
         *sold: tuple[LineKind, int, int, int | None, int, DiscountReason],
@@ -43,18 +43,18 @@ class Register:
         self.number += 1
         gross = [quantity * unit - discount for _, quantity, unit, _, discount, _ in sold]
         net = net_amounts([(amount, rate) for amount, (_, _, _, rate, _, _) in zip(gross, sold, strict=True)])
-        found = [
-            OrderLine(kind, 1, quantity, unit, discount, reason, rate, amount, without)
-            for (kind, quantity, unit, rate, discount, reason), amount, without in zip(sold, gross, net, strict=True)
+        lines = [
+            OrderLine(kind, 1, quantity, unit, discount, reason, rate, amount, net_minor)
+            for (kind, quantity, unit, rate, discount, reason), amount, net_minor in zip(sold, gross, net, strict=True)
         ]
         tenders = tuple(Tender(kind, amount, b"") for kind, amount in by.items())
-        body = SaleBody(self.number, bytes(16), Order(bytes(32), cashier, 0, 0, tuple(found)), tenders)
+        body = SaleBody(self.number, bytes(16), Order(bytes(32), cashier, 0, 0, tuple(lines)), tenders)
         self.log.append(Kind.SALE, body.encode())
 
-    def says(
-        self, what: TillAction, amount_minor: int = 0, note: str = "", closing: ClosingTotals | None = None
+    def record_action(
+        self, action: TillAction, amount_minor: int = 0, note: str = "", closing: ClosingTotals | None = None
     ) -> None:
-        self.log.append(Kind.TILL, TillBody(what, 2, amount_minor, note, closing).encode())
+        self.log.append(Kind.TILL, TillBody(action, 2, amount_minor, note, closing).encode())
 
     @property
     def entries(self) -> list[Entry]:
@@ -72,18 +72,18 @@ def cups(kind: LineKind, quantity: int) -> tuple[LineKind, int, int, int | None,
 
 
 def worked_example() -> tuple[Register, BusinessDay]:
-    """4 July 2026 at register B07, with what its thirtieth close signed."""
+    """Return register B07 and its open business day, which follows Z report 30."""
     register = Register()
-    register.says(TillAction.FLOAT, 10_000)
-    register.sells(1, goods(2, 650, 2000), cups(OUT, 2), by={BAND: 1500})
-    register.sells(1, goods(1, 450, 2000), goods(1, 435, 1000), by={CASH: 885})
-    register.sells(1, goods(1, 650, 2000), cups(OUT, 1), cups(BACK, -2), by={BAND: 550})
+    register.record_action(TillAction.FLOAT, 10_000)
+    register.sell(1, goods(2, 650, 2000), cups(OUT, 2), by={BAND: 1500})
+    register.sell(1, goods(1, 450, 2000), goods(1, 435, 1000), by={CASH: 885})
+    register.sell(1, goods(1, 650, 2000), cups(OUT, 1), cups(BACK, -2), by={BAND: 550})
     Wristband(register.venue, 1).top_up(register.log, 2000)
-    register.sells(2, goods(3, 320, 1000), cups(OUT, 3), by={BAND: 800, CARD: 460})
-    register.sells(2, goods(2, 650, 2000, 650, DiscountReason.STAFF), cups(OUT, 2), by={CASH: 850})
-    register.sells(2, goods(1, 650, 2000, 650, DiscountReason.GIFT), by={GIVEN: 0})
-    register.sells(2, goods(-1, 435, 1000), by={CASH: -435})
-    register.says(TillAction.TAKE_OUT, 5000, "To the safe")
+    register.sell(2, goods(3, 320, 1000), cups(OUT, 3), by={BAND: 800, CARD: 460})
+    register.sell(2, goods(2, 650, 2000, 650, DiscountReason.STAFF), cups(OUT, 2), by={CASH: 850})
+    register.sell(2, goods(1, 650, 2000, 650, DiscountReason.GIFT), by={GIVEN: 0})
+    register.sell(2, goods(-1, 435, 1000), by={CASH: -435})
+    register.record_action(TillAction.TAKE_OUT, 5000, "To the safe")
     day = day_after(ClosingTotals(30, 1, 405, 0, 123_456, 124_656), 0)
     for entry in register.entries:
         assert add_entry(day, entry) is None
@@ -93,7 +93,7 @@ def worked_example() -> tuple[Register, BusinessDay]:
 @pytest.mark.proves("S3.12")
 def test_the_worked_z_report_comes_out_to_the_cent() -> None:
     register, day = worked_example()
-    register.says(TillAction.CLOSE, 8250, closing=day.closing)
+    register.record_action(TillAction.CLOSE, 8250, closing=day.closing)
     assert add_entry(day, register.entries[-1]) == ClosingTotals(31, 406, 412, 8300, 128_066, 130_136)
     report = "\n".join(z_report_lines(day, HEADING, EUR))
     for row in (
@@ -130,28 +130,30 @@ def test_count_is_blind_and_an_x_report_closes_nothing() -> None:
     assert isinstance(drawer, dict) and drawer["expected_minor"] is None
 
 
-def test_the_next_day_begins_with_what_was_counted_and_the_totals_go_on() -> None:
+def test_counted_cash_and_totals_carry_over_to_the_next_day() -> None:
     register, day = worked_example()
-    register.says(TillAction.CLOSE, 8250, closing=day.closing)
-    register.sells(1, goods(1, 650, 2000), by={CASH: 650})
+    register.record_action(TillAction.CLOSE, 8250, closing=day.closing)
+    register.sell(1, goods(1, 650, 2000), by={CASH: 650})
     (first, signed), (second, open_yet) = business_days(register.entries)
     assert signed == day.closing and open_yet is None and first.z == 1
     assert (second.z, second.expected_minor, second.closing.total_minor) == (32, 8900, 128_716)
 
 
-def test_sums_agree_whatever_is_sold() -> None:
-    chance = random.Random(7)
+def test_totals_agree_for_random_sales() -> None:
+    rng = random.Random(7)
     for _ in range(50):
         register = Register()
-        for _ in range(chance.randint(1, 12)):
-            sold = [goods(chance.choice((-2, 1, 3)), chance.randint(1, 900), chance.choice((550, 1000, 2000)))]
-            sold += [cups(*chance.choice(((OUT, 1), (BACK, -1))))] * chance.randint(0, 2)
+        for _ in range(rng.randint(1, 12)):
+            sold = [goods(rng.choice((-2, 1, 3)), rng.randint(1, 900), rng.choice((550, 1000, 2000)))]
+            sold += [cups(*rng.choice(((OUT, 1), (BACK, -1))))] * rng.randint(0, 2)
             total = sum(quantity * unit for _, quantity, unit, *_ in sold)
-            part = chance.randint(0, abs(total)) * (1 if total > 0 else -1)
-            register.sells(chance.randint(0, 2), *sold, by={chance.choice((BAND, CARD)): part, CASH: total - part})
+            part = rng.randint(0, abs(total)) * (1 if total > 0 else -1)
+            register.sell(rng.randint(0, 2), *sold, by={rng.choice((BAND, CARD)): part, CASH: total - part})
         ((day, _),) = business_days(register.entries)
-        turnover = sum(one.gross_minor for one in day.rates.values())
-        assert turnover + day.deposits_minor == day.sold_minor == sum(one.minor for one in day.cashiers.values())
+        turnover = sum(subtotal.gross_minor for subtotal in day.rates.values())
+        assert (
+            turnover + day.deposits_minor == day.sold_minor == sum(subtotal.minor for subtotal in day.cashiers.values())
+        )
         cash = day.tenders[CASH]
         assert day.expected_minor == cash.in_minor - cash.back_minor
         assert day.last_receipt - day.first_receipt + 1 == day.receipts
@@ -183,7 +185,7 @@ def test_cash_that_guests_put_on_wristbands_is_in_the_drawer() -> None:
     register.log.append(Kind.TAP, tap.encode())
     ((day, _),) = business_days(register.entries)
     assert day.expected_minor == 1500 and not day.is_empty
-    register.says(TillAction.FLOAT, 10_000)
+    register.record_action(TillAction.FLOAT, 10_000)
     band.top_up(register.log, 300)
     ((day, _),) = business_days(register.entries)
     assert day.expected_minor == 10_300, "what was there before was counted with the float"

@@ -45,8 +45,8 @@ def name_of(catalogue: bytes, number: int) -> str:
 
 def test_the_worked_z_report_comes_out_by_product_vat_and_tender() -> None:
     register, day = worked_example()
-    (one,) = sales_by_day(register.entries)
-    table = list(spreadsheet_rows([("+Bar", one)], name_of, lambda time_ms: HOUR, EUR))
+    (item,) = sales_by_day(register.entries)
+    table = list(spreadsheet_rows([("+Bar", item)], name_of, lambda time_ms: HOUR, EUR))
     cells = [dict(zip(table[0], map(str, row), strict=True)) for row in table[1:]]
     assert {row["product"] for row in cells} == {"'=cmd|' /C calc'!A0"} and {row["register"] for row in cells} == {
         "'+Bar"
@@ -69,25 +69,25 @@ def test_the_worked_z_report_comes_out_by_product_vat_and_tender() -> None:
     assert total("amount") == day.sold_minor == 4610
 
 
-def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
-    chance = random.Random(11)
+def test_split_by_method_preserves_line_and_tender_totals() -> None:
+    rng = random.Random(11)
     for _ in range(500):
-        gross = [chance.randint(-900, 2000) for _ in range(chance.randint(1, 5))]
-        rates = [chance.choice((None, 550, 1000, 2000)) for _ in gross]
+        gross = [rng.randint(-900, 2000) for _ in range(rng.randint(1, 5))]
+        rates = [rng.choice((None, 550, 1000, 2000)) for _ in gross]
         net = net_amounts(list(zip(gross, rates, strict=True)))
         lines = tuple(
-            OrderLine(LineKind.GOODS, 0, chance.choice((-2, 1, 3)), 0, 0, DiscountReason.NONE, rate, amount, without)
-            for amount, rate, without in zip(gross, rates, net, strict=True)
+            OrderLine(LineKind.GOODS, 0, rng.choice((-2, 1, 3)), 0, 0, DiscountReason.NONE, rate, amount, net_minor)
+            for amount, rate, net_minor in zip(gross, rates, net, strict=True)
         )
-        kinds = chance.sample([PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND], chance.randint(1, 3))
-        amounts = [chance.randint(-300, 900) for _ in kinds[1:]]
+        kinds = rng.sample([PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND], rng.randint(1, 3))
+        amounts = [rng.randint(-300, 900) for _ in kinds[1:]]
         amounts = [sum(gross) - sum(amounts), *amounts]
         tenders = tuple(Tender(kind, amount, b"") for kind, amount in zip(kinds, amounts, strict=True))
         found = list(split_by_method(SaleBody(1, bytes(16), Order(b"", 0, 0, 0, lines), tenders)))
         by_line, by_tender = Counter[int](), Counter[PaymentMethod]()
-        for line, kind, (quantity, amount, without) in found:
-            at = next(number for number, one in enumerate(lines) if one is line)
-            by_line.update({3 * at: quantity, 3 * at + 1: amount, 3 * at + 2: without or 0})
+        for line, kind, (quantity, amount, net_minor) in found:
+            at = next(number for number, item in enumerate(lines) if item is line)
+            by_line.update({3 * at: quantity, 3 * at + 1: amount, 3 * at + 2: net_minor or 0})
             by_tender[kind] += amount
         expected = [(line.quantity, line.gross_minor, line.net_minor or 0) for line in lines]
         assert [tuple(by_line[3 * at + place] for place in range(3)) for at in range(len(lines))] == expected
@@ -97,19 +97,19 @@ def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
 def test_order_that_was_given_away_is_counted() -> None:
     given = OrderLine(LineKind.GOODS, 1, 2, 650, 1300, DiscountReason.GIFT, 2000, 0, 0)
     found = group_sales([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
-    ((place, one),) = found.items()
-    assert (place.tender, one.quantity, one.gross_minor) == (PaymentMethod.GIVEN, 2, 0)
+    ((place, item),) = found.items()
+    assert (place.tender, item.quantity, item.gross_minor) == (PaymentMethod.GIVEN, 2, 0)
     assert allocate_tenders([5, 5], [10]) == [[5], [5]]
 
 
 def test_close_that_signed_something_else_does_not_tie_out() -> None:
     register, _ = worked_example()
-    register.says(TillAction.CLOSE, 8250, closing=ClosingTotals(1, 406, 412, 8300, 4611, 6674))
-    (one,) = sales_by_day(register.entries)
-    assert isinstance(one, DaySales) and not one.ties_out
+    register.record_action(TillAction.CLOSE, 8250, closing=ClosingTotals(1, 406, 412, 8300, 4611, 6674))
+    (item,) = sales_by_day(register.entries)
+    assert isinstance(item, DaySales) and not item.ties_out
 
 
-def test_logs_of_a_device_that_was_started_every_day_for_years_stay_in_their_order() -> None:
+def test_log_order_survives_more_restarts_than_known_heads() -> None:
     venue, known, logs = Venue(), list[LogWriter](), list[SimpleNamespace]()
     device = venue.device("stall", Role.READER)
     named = 12  # at most; really KNOWN_HEADS_MAX
@@ -137,8 +137,8 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
         line = OrderLine(LineKind.GOODS, 0, 1, 100, 0, 0, None, 100, None)
         sale = SaleBody(number, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 100, b""),))
         log.append(Kind.SALE, sale.encode())
-    (one,) = sales_by_day(map(decode_entry, log.entries[1:]))
-    log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=one.day.closing).encode())
+    (item,) = sales_by_day(map(decode_entry, log.entries[1:]))
+    log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=item.day.closing).encode())
     directory = other.write_directory(tmp_path / "bar-b")
     store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
     with store.transaction():
@@ -146,12 +146,12 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
         put(store, log, 0, 2)
         put(store, log, 3 + missing, log.head_seq, branch=1)
     store.close()
-    (books,) = read_journals(directory, "bar a").journals
-    assert books.missing == missing
-    assert [one.ties_out for one in books.days] == [not missing]
-    assert books.days[0].day.sold_minor == 400 - 100 * missing
-    said = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
-    assert said.exit_code == (3 if missing else 0)
-    assert ("NOT WHAT IT SIGNED" in said.output) == bool(missing)
+    (journal,) = read_journals(directory, "bar a").journals
+    assert journal.missing == missing
+    assert [item.ties_out for item in journal.days] == [not missing]
+    assert journal.days[0].day.sold_minor == 400 - 100 * missing
+    result = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
+    assert result.exit_code == (3 if missing else 0)
+    assert ("NOT WHAT IT SIGNED" in result.output) == bool(missing)
     with pytest.raises(UnknownRegister, match="'Bar A'"):
         read_journals(directory, "Bar C")

@@ -26,7 +26,7 @@ TILL = VENUE.device("Till 3", Role.TILL, Role.READER)
 CAPS = Caps(top_up_minor=100, payout_minor=50, till_top_ups_minor=200, till_payouts_minor=120, copy_minor=0)
 
 
-def folded(*logs: LogWriter, twice: bool = False) -> TillTotalsView:
+def view_of(*logs: LogWriter, twice: bool = False) -> TillTotalsView:
     view = TillTotalsView()
     entries = [(log, entry, identifier) for log in logs for entry, identifier in zip(log.entries, log.ids, strict=True)]
     for log, data, identifier in entries * (1 + twice):
@@ -38,16 +38,18 @@ def folded(*logs: LogWriter, twice: bool = False) -> TillTotalsView:
     return view
 
 
-def topped_up(log: LogWriter, number: int, amount_minor: int, period: int = 0) -> None:
-    """A first top-up whose record carries this venue period."""
+def top_up(log: LogWriter, number: int, amount_minor: int, period: int = 0) -> None:
+    """Top up a blank wristband in the given venue period."""
     body = Wristband(VENUE, number).propose(log.device, Operation.TOP_UP, amount_minor)
     record = replace(decode_record(body.written[:42]), period=period)
-    made = TapBody(body.tap_id, body.operation, amount_minor, b"", seal(log.device, record), body.document)
-    log.append(Kind.TAP, made.encode())
+    tap = TapBody(body.tap_id, body.operation, amount_minor, b"", seal(log.device, record), body.document)
+    log.append(Kind.TAP, tap.encode())
 
 
-def named(view: TillTotalsView, period: int = 0) -> list[tuple[str, TillCap, int, int]]:
-    return [(one.device.name, one.cap, one.period, one.signed_minor) for one in view.beyond(CAPS, period)]
+def violations(view: TillTotalsView, period: int = 0) -> list[tuple[str, TillCap, int, int]]:
+    return [
+        (excess.device.name, excess.cap, excess.period, excess.signed_minor) for excess in view.beyond(CAPS, period)
+    ]
 
 
 def test_default_caps_let_a_till_work_a_whole_night() -> None:
@@ -57,66 +59,64 @@ def test_default_caps_let_a_till_work_a_whole_night() -> None:
     assert ConfiguredLimits(payout_cap_minor=7).caps(5000) == replace(caps, payout_minor=7)
 
 
-def test_device_within_its_caps_is_not_named() -> None:
+def test_no_violation_within_the_caps() -> None:
     log, band = LogWriter(TILL), Wristband(VENUE, 1)
     band.top_up(log, 100)
     sale = band.sell(log, 60)
     band.void(log, sale)
     band.top_up(log, 100)
     band.tap(log, Operation.PAYOUT, 50)
-    assert folded(log).signed([log.log_id], 0) == {0: TillTotals(100, 50, 200, 50)}
-    assert named(folded(log)) == []
+    assert view_of(log).signed([log.log_id], 0) == {0: TillTotals(100, 50, 200, 50)}
+    assert violations(view_of(log)) == []
 
 
-def test_device_is_named_for_one_tap_and_for_a_whole_period() -> None:
+def test_per_tap_and_per_period_violations() -> None:
     log, band = LogWriter(TILL), Wristband(VENUE, 1)
     band.issue(log, 101)
     band.tap(log, Operation.REFUND, 100)
     for _ in range(3):
         band.tap(log, Operation.PAYOUT, 41)
-    assert named(folded(log, twice=True)) == [
+    assert violations(view_of(log, twice=True)) == [
         ("Till 3", TillCap.TOP_UP, 0, 101),
         ("Till 3", TillCap.TILL_TOP_UPS, 0, 201),
         ("Till 3", TillCap.TILL_PAYOUTS, 0, 123),
     ]
 
 
-def test_account_that_a_stolen_till_says_was_lost_counts_like_a_top_up() -> None:
+def test_reissue_counts_as_a_top_up() -> None:
     log, lost, band = LogWriter(TILL), Wristband(VENUE, 1), Wristband(VENUE, 2)
     lost.issue(log, 1)
     band.reissue(log, lost, 5000)
-    assert named(folded(log))[0] == ("Till 3", TillCap.TOP_UP, 0, 5000)
+    assert violations(view_of(log))[0] == ("Till 3", TillCap.TOP_UP, 0, 5000)
 
 
-def test_second_log_of_a_device_does_not_begin_anew() -> None:
+def test_totals_span_all_logs_of_a_device() -> None:
     first, second = LogWriter(TILL), LogWriter(TILL, number=1)
     for log in (first, second):
         for number in range(3):
-            topped_up(log, number, 50)
-    assert named(folded(first)) == []
-    assert named(folded(second, first)) == [("Till 3", TillCap.TILL_TOP_UPS, 0, 300)]
+            top_up(log, number, 50)
+    assert violations(view_of(first)) == []
+    assert violations(view_of(second, first)) == [("Till 3", TillCap.TILL_TOP_UPS, 0, 300)]
 
 
-def test_each_period_has_its_own_cap_and_none_can_be_made_up() -> None:
+def test_future_periods_count_towards_the_current_one() -> None:
     log = LogWriter(TILL)
     for number, period in enumerate((0, 0, 1, 1)):
-        topped_up(log, number, 100, period)
-    assert named(folded(log), period=1) == []
-    topped_up(log, 9, 1, period=63)
-    assert named(folded(log), period=1) == [("Till 3", TillCap.TILL_TOP_UPS, 1, 201)]
+        top_up(log, number, 100, period)
+    assert violations(view_of(log), period=1) == []
+    top_up(log, 9, 1, period=63)
+    assert violations(view_of(log), period=1) == [("Till 3", TillCap.TILL_TOP_UPS, 1, 201)]
 
 
 def test_device_without_the_role_of_a_till_moves_no_cash() -> None:
     log = LogWriter(VENUE.device("Bar A", Role.READER))
-    topped_up(log, 1, 5000)
-    assert named(folded(log)) == []
+    top_up(log, 1, 5000)
+    assert violations(view_of(log)) == []
 
 
-def test_till_asks_the_same_rule_before_a_tap() -> None:
+def test_first_exceeded_cap() -> None:
     before = TillTotals(top_up_minor=500, till_top_ups_minor=150, till_payouts_minor=500)
-    assert (
-        first_exceeded_cap(Operation.TOP_UP, 50, before, CAPS) is None
-    )  # what it paid out, or did wrong before, is no matter
+    assert first_exceeded_cap(Operation.TOP_UP, 50, before, CAPS) is None, "earlier violations do not matter"
     assert first_exceeded_cap(Operation.TOP_UP, 51, before, CAPS) is TillCap.TILL_TOP_UPS
     assert first_exceeded_cap(Operation.TOP_UP, 101, ZERO_TOTALS, CAPS) is TillCap.TOP_UP
     assert first_exceeded_cap(Operation.PAYOUT, 1, before, CAPS) is TillCap.TILL_PAYOUTS
@@ -125,9 +125,9 @@ def test_till_asks_the_same_rule_before_a_tap() -> None:
 
 def test_violation_message_recommends_an_action() -> None:
     log = LogWriter(TILL)
-    topped_up(log, 1, 1_000_000)
-    (one, _) = folded(log).beyond(CAPS, 0)
-    assert describe_cap_violation(one, Currency("EUR", 2)) == (
+    top_up(log, 1, 1_000_000)
+    (excess, _) = view_of(log).beyond(CAPS, 0)
+    assert describe_cap_violation(excess, Currency("EUR", 2)) == (
         "look at Till 3: it topped up EUR 10000.00 in one tap, above the cap of EUR 1.00. Count its cash "
         "box. If the till is missing or stolen: tapmesh venue revoke 'Till 3'"
     )

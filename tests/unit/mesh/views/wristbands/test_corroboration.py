@@ -24,7 +24,7 @@ TILL, BAR, OTHER, LIAR = (
 )
 
 
-def alone(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
+def sole_witnesses(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
     """Return the sole witnesses in this wristband's conflicts."""
     view, names = WristbandsView(), {log.log_id: log.device.certificate.name for log in logs}
     for log in logs:
@@ -37,26 +37,26 @@ def test_tap_is_corroborated_once_another_device_reads_a_descendant() -> None:
     till, bar, other, liar = map(LogWriter, (TILL, BAR, OTHER, LIAR))
     band = Wristband(VENUE, 1)
     band.issue(till, 5000)
-    made_up = band.clone()
+    forged = band.clone()
     band.sell(bar, 650)
-    assert alone(band.card, [till, bar, liar]) == [], "without a conflict there is nothing to bear out"
-    made_up.sell(liar, 900)
-    made_up.sell(liar, 100)
-    assert alone(band.card, [till, bar, liar]) == ["bar", "liar"], "what a device says twice it has not been told"
+    assert sole_witnesses(band.card, [till, bar, liar]) == [], "without a conflict there is nothing to corroborate"
+    forged.sell(liar, 900)
+    forged.sell(liar, 100)
+    assert sole_witnesses(band.card, [till, bar, liar]) == ["bar", "liar"], "a device cannot corroborate itself"
     band.sell(bar, 100)
     band.sell(other, 200)
-    assert alone(band.card, [till, bar, other, liar]) == ["liar"]
+    assert sole_witnesses(band.card, [till, bar, other, liar]) == ["liar"]
 
 
-def test_till_that_replaces_a_lost_wristband_has_not_read_it() -> None:
+def test_reissue_is_not_corroboration() -> None:
     till, bar, liar = map(LogWriter, (TILL, BAR, LIAR))
     band, new = Wristband(VENUE, 1), Wristband(VENUE, 2)
     band.issue(till, 5000)
-    made_up = band.clone()
+    forged = band.clone()
     band.sell(bar, 650)
-    made_up.sell(liar, 900)
-    new.reissue(till, made_up, 4100)
-    assert alone(band.card, [till, bar, liar]) == ["bar", "liar"]
+    forged.sell(liar, 900)
+    new.reissue(till, forged, 4100)
+    assert sole_witnesses(band.card, [till, bar, liar]) == ["bar", "liar"]
 
 
 @pytest.mark.proves("B2")
@@ -65,13 +65,13 @@ def test_ledger_reports_a_repeated_sole_witness(tmp_path: Path) -> None:
     for number in range(9):
         band = Wristband(VENUE, number)
         band.issue(till, 5000)
-        made_up = band.clone()
+        forged = band.clone()
         band.sell(bar, 650)
         if number:
             band.sell(other, 100)  # They have not heard of the conflict yet.
-        made_up.sell(liar, 900)
+        forged.sell(liar, 900)
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
-    ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
+    ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
     named, report = ledger.named_devices(100), ledger_report(ledger)
     assert ledger.named_devices(3)[0].cards == 3
     ledger.close()
@@ -91,14 +91,14 @@ def test_ledger_reports_a_repeated_sole_witness(tmp_path: Path) -> None:
         ([{9, 8}, {8, 7}, set()], {9: (1, set()), 8: (2, set()), 7: (1, set())}),
     ],
 )
-def test_bars_where_the_victims_go_next_are_not_taken_for_the_liar(
+def test_honest_bars_visited_by_victims_are_not_blamed(
     alone: list[set[int]], found: dict[int, tuple[int, set[int]]]
 ) -> None:
     named = find_sole_witnesses(alone, few=8)
-    assert {device: (one.cards, one.like) for device, one in named.items()} == found
+    assert {device: (witness.cards, witness.like) for device, witness in named.items()} == found
 
 
 def test_warning_names_the_reader_the_reason_and_the_action() -> None:
-    said = suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11))
-    assert all(part in said for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
+    warning = suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11))
+    assert all(part in warning for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
     assert "or at Bar B" in suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))
