@@ -24,13 +24,7 @@ from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.limits import (
-    ENTRY_SEQ_MAX,
-    FISCAL_MARK_BYTES_MAX,
-    FISCAL_RECORDS_MAX,
-    FISCAL_TEXT_CHARS_MAX,
-    TIME_MS_MAX,
-)
+from mesh.limits import ENTRY_SEQ_MAX, FISCAL_MARK_BYTES_MAX, FISCAL_RECORDS_MAX, FISCAL_TEXT_CHARS_MAX, TIME_MS_MAX
 
 MARK_VERSION: Final = 1
 RECEIPT_MAX: Final = 2**32 - 1

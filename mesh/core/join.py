@@ -24,6 +24,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final
 
+from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array, encode
 from mesh.core.device_name import check_device_name, same_device_name
@@ -33,14 +34,6 @@ from mesh.core.kinds import Role
 from mesh.core.text import printable
 from mesh.core.zone import plain_zone
 from mesh.errors import PeerError
-from mesh.limits import (
-    CERTIFICATE_ROLES_MAX,
-    JOIN_ASK_BYTES_MAX,
-    JOIN_DEVICES_MAX,
-    JOIN_REPLY_BYTES_MAX,
-    JOIN_SHEET_BYTES_MAX,
-    ZONE_CHARS_MAX,
-)
 
 JOIN_VERSION: Final = 1
 SHEET_VERSION: Final = 1
@@ -99,7 +92,7 @@ def encode_secret(secret: bytes) -> bytes:
 
 def parse_secret(data: bytes) -> bytes:
     """Return the secret in a device's first message, or raise :class:`PeerError`."""
-    match decode_array(data, bytes_max=JOIN_ASK_BYTES_MAX):
+    match decode_array(data, bytes_max=limits.JOIN_ASK_BYTES_MAX):
         case [int(version), bytes(secret)] if version is not True and len(secret) == SECRET_BYTES:
             if version == JOIN_VERSION:
                 return secret
@@ -116,7 +109,7 @@ def encode_assignment(place: DeviceAssignment) -> bytes:
 
 def parse_assignment(data: bytes) -> DeviceAssignment:
     """Parse the office's reply. Raises :class:`JoinRefused` for a refusal, and another `PeerError` if malformed."""
-    fields = decode_array(data, bytes_max=JOIN_REPLY_BYTES_MAX)
+    fields = decode_array(data, bytes_max=limits.JOIN_REPLY_BYTES_MAX)
     raise_refusal(fields)
     if len(fields) != 4 or fields[0] is True or fields[0] != JOIN_VERSION:
         raise BadJoinMessage("the office runs another version: use the same version on both machines")
@@ -146,13 +139,13 @@ def encode_sheet(lines: Sequence[JoinSheetLine]) -> bytes:
 
 
 def parse_sheet(data: bytes) -> list[JoinSheetLine]:
-    match decode_array(data, bytes_max=JOIN_SHEET_BYTES_MAX):
+    match decode_array(data, bytes_max=limits.JOIN_SHEET_BYTES_MAX):
         case [int(version), list(rows)] if version is not True and version == SHEET_VERSION:
             pass
         case _:
             raise BadJoinSheet("a sheet of join codes must be [1, [lines]]")
-    if len(rows) > JOIN_DEVICES_MAX:
-        raise BadJoinSheet(f"a sheet may have at most {JOIN_DEVICES_MAX} lines")
+    if len(rows) > limits.JOIN_DEVICES_MAX:
+        raise BadJoinSheet(f"a sheet may have at most {limits.JOIN_DEVICES_MAX} lines")
     return [_parse_line(row) for row in rows]
 
 
@@ -224,12 +217,14 @@ def _assignment_fields(place: DeviceAssignment) -> tuple[str, list[str], str | N
 def _parse_assignment(fields: Sequence[object], error_type: type[PeerError]) -> DeviceAssignment:
     match fields:
         case [str(name), list(roles), zone] if (
-            check_device_name(name) is None and 0 < len(roles) <= CERTIFICATE_ROLES_MAX
+            check_device_name(name) is None and 0 < len(roles) <= limits.CERTIFICATE_ROLES_MAX
         ):
             pass
         case _:
             raise error_type("an assignment must be [device name, roles, zone or null]")
-    if zone is not None and not (isinstance(zone, str) and 1 <= len(zone) <= ZONE_CHARS_MAX and zone.isprintable()):
+    if zone is not None and not (
+        isinstance(zone, str) and 1 <= len(zone) <= limits.ZONE_CHARS_MAX and zone.isprintable()
+    ):
         raise error_type("a zone's name must be short, printable text")
     known_roles = frozenset(_ROLES[role] for role in roles if isinstance(role, str) and role in _ROLES)
     if sorted(role.value for role in known_roles) != roles:

@@ -10,13 +10,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum
 
-from mesh.limits import (
-    JOIN_ANSWERS_PER_DEVICE_MAX,
-    JOIN_CONNECTIONS_MAX,
-    JOIN_CONNECTIONS_PER_ADDRESS_MAX,
-    JOIN_WRONG_CODES_MAX,
-    JOIN_WRONG_CODES_PER_ADDRESS_MAX,
-)
+from mesh import limits
 
 
 class GuardAction(Enum):
@@ -38,10 +32,10 @@ class JoinGuard:
 
     def admit(self, address: str) -> bool:
         """Return True if the connection may be served. The caller must then call :meth:`leave` when it ends."""
-        if self._wrong_by[address] >= JOIN_WRONG_CODES_PER_ADDRESS_MAX:
+        if self._wrong_by[address] >= limits.JOIN_WRONG_CODES_PER_ADDRESS_MAX:
             return False
-        full = self._connected.total() >= JOIN_CONNECTIONS_MAX
-        if full or self._connected[address] >= JOIN_CONNECTIONS_PER_ADDRESS_MAX:
+        full = self._connected.total() >= limits.JOIN_CONNECTIONS_MAX
+        if full or self._connected[address] >= limits.JOIN_CONNECTIONS_PER_ADDRESS_MAX:
             return False
         self._connected[address] += 1
         return True
@@ -56,13 +50,15 @@ class JoinGuard:
         """Count a wrong code and return the action to take."""
         self.wrong += 1
         self._wrong_by[address] += 1
-        if self.wrong >= JOIN_WRONG_CODES_MAX:
+        if self.wrong >= limits.JOIN_WRONG_CODES_MAX:
             return GuardAction.CLOSE
         return (
-            GuardAction.SHUT_OUT if self._wrong_by[address] == JOIN_WRONG_CODES_PER_ADDRESS_MAX else GuardAction.GO_ON
+            GuardAction.SHUT_OUT
+            if self._wrong_by[address] == limits.JOIN_WRONG_CODES_PER_ADDRESS_MAX
+            else GuardAction.GO_ON
         )
 
     def may_answer(self, log_key: bytes) -> bool:
         """Count an enrolment response to this device. Return False if it has had too many."""
         self._answers[log_key] += 1
-        return self._answers[log_key] <= JOIN_ANSWERS_PER_DEVICE_MAX
+        return self._answers[log_key] <= limits.JOIN_ANSWERS_PER_DEVICE_MAX

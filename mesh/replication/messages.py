@@ -10,25 +10,14 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeAlias
 
+from mesh import limits
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
-from mesh.limits import (
-    ACK_LOGS_PER_FRAME_MAX,
-    ANNOUNCE_LOGS_PER_FRAME_MAX,
-    BRANCHES_PER_LOG_MAX,
-    BUCKETS_COUNT,
-    ENTRY_SEQ_MAX,
-    FRAME_BYTES_MAX,
-    FRONTIER_LOGS_PER_FRAME_MAX,
-    HOPS_MAX,
-    LOCATOR_IDS_MAX,
-    ZONE_CHARS_MAX,
-)
 from mesh.replication.frontier import DIGEST_BYTES, EMPTY_QUARANTINE_DIGEST, DetachedSegment, LogSummary
 
 WIRE_VERSION: Final = 3
-BUCKET_SET_BYTES: Final = BUCKETS_COUNT // 8
+BUCKET_SET_BYTES: Final = limits.BUCKETS_COUNT // 8
 
 
 class BadMessage(PeerError):
@@ -126,7 +115,7 @@ class BatchMessage:
     log_id: bytes
     count: int
     blob: bytes
-    hops: int = HOPS_MAX
+    hops: int = limits.HOPS_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +131,7 @@ class Announce:
     """Advertises new (log id, head) pairs (Plumtree's IHAVE). `hops` is the sender's distance from their authors."""
 
     heads: tuple[tuple[bytes, Position], ...]
-    hops: int = HOPS_MAX
+    hops: int = limits.HOPS_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +186,7 @@ BYE_CHARS_MAX: Final = 200
 def encode_message(message: Message) -> bytes:
     """Return a frame, including its length prefix."""
     body = encode(_shape(message))
-    assert len(body) <= FRAME_BYTES_MAX, "outgoing frame is too large"
+    assert len(body) <= limits.FRAME_BYTES_MAX, "outgoing frame is too large"
     return len(body).to_bytes(4, "big") + body
 
 
@@ -251,7 +240,7 @@ def _summary_shape(log: LogSummary) -> list[Value]:
 
 def decode_message(frame: bytes) -> Message:
     """Parse a frame without its length prefix, or raise `PeerError`."""
-    shape = decode_array(frame, bytes_max=FRAME_BYTES_MAX)
+    shape = decode_array(frame, bytes_max=limits.FRAME_BYTES_MAX)
     if not shape or type(shape[0]) is not int:
         raise BadMessage("a message must start with its type")
     message: Message
@@ -262,19 +251,19 @@ def decode_message(frame: bytes) -> Message:
             message = _hello(fields)
         case [MessageType.BUCKETS | MessageType.BUCKET_LOGS | MessageType.TELL | MessageType.FRONTIER, *_]:
             message = _anti_entropy_message(shape)
-        case [MessageType.WANT, bytes(log_id), target, list(locator)] if len(locator) <= LOCATOR_IDS_MAX:
+        case [MessageType.WANT, bytes(log_id), target, list(locator)] if len(locator) <= limits.LOCATOR_IDS_MAX:
             message = Want(_log_id(log_id), _position(target), tuple(map(_position, locator)))
         case [MessageType.PLAN, bytes(log_id), int(entries), int(size)]:
             message = TransferPlan(_log_id(log_id), _count(entries), _count(size))
         case [MessageType.MISSING, bytes(log_id), target]:
             message = Missing(_log_id(log_id), _position(target))
-        case [MessageType.ANNOUNCE, int(hops), list(heads)] if len(heads) <= ANNOUNCE_LOGS_PER_FRAME_MAX:
+        case [MessageType.ANNOUNCE, int(hops), list(heads)] if len(heads) <= limits.ANNOUNCE_LOGS_PER_FRAME_MAX:
             message = Announce(tuple(map(_announced, heads)), _hops(hops))
         case [MessageType.DIGEST, bytes(digest), bytes(quarantine_digest)]:
             message = Digest(_id(digest), _short_digest(quarantine_digest))
         case [MessageType.QUIET, bytes(log_id)]:
             message = Prune(_log_id(log_id))
-        case [MessageType.KEPT, list(heights)] if len(heights) <= ACK_LOGS_PER_FRAME_MAX:
+        case [MessageType.KEPT, list(heights)] if len(heights) <= limits.ACK_LOGS_PER_FRAME_MAX:
             message = DurableAck(tuple(map(_height, heights)))
         case [MessageType.BYE, str(reason)] if len(reason) <= BYE_CHARS_MAX:
             message = Bye(reason)
@@ -285,13 +274,15 @@ def decode_message(frame: bytes) -> Message:
 
 def _anti_entropy_message(shape: Sequence[object]) -> Message:
     match shape:
-        case [MessageType.BUCKETS, list(digests)] if len(digests) == BUCKETS_COUNT:
+        case [MessageType.BUCKETS, list(digests)] if len(digests) == limits.BUCKETS_COUNT:
             return Buckets(tuple(map(_short_digest, digests)))
-        case [MessageType.BUCKET_LOGS, bytes(buckets), list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
+        case [MessageType.BUCKET_LOGS, bytes(buckets), list(digests)] if (
+            len(digests) <= limits.FRONTIER_LOGS_PER_FRAME_MAX
+        ):
             return BucketLogs(_bucket_set(buckets), tuple(map(_short_digest, digests)))
-        case [MessageType.TELL, list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
+        case [MessageType.TELL, list(digests)] if len(digests) <= limits.FRONTIER_LOGS_PER_FRAME_MAX:
             return SummaryRequest(tuple(map(_short_digest, digests)))
-        case [MessageType.FRONTIER, list(logs)] if len(logs) <= FRONTIER_LOGS_PER_FRAME_MAX:
+        case [MessageType.FRONTIER, list(logs)] if len(logs) <= limits.FRONTIER_LOGS_PER_FRAME_MAX:
             return FrontierPart(tuple(map(_summary, logs)))
         case _:
             raise BadMessage(f"a message of type {shape[0]} does not have this shape")
@@ -302,7 +293,7 @@ def _hello(fields: Sequence[object]) -> Hello:
         case [version, *_] if type(version) is int and version != WIRE_VERSION:
             raise WrongVersion(f"the peer speaks version {version} of the protocol, we speak {WIRE_VERSION}")
         case [int(version), bytes(venue_id), str(zone), bytes(digest), bytes(quarantine_digest)] if (
-            len(zone) <= ZONE_CHARS_MAX
+            len(zone) <= limits.ZONE_CHARS_MAX
         ):
             return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(quarantine_digest))
         case _:
@@ -329,7 +320,7 @@ def _short_digest(value: object) -> bytes:
 
 def _bucket_set(value: bytes) -> frozenset[int]:
     bits = int.from_bytes(_bytes(value, BUCKET_SET_BYTES), "big")
-    return frozenset(index for index in range(BUCKETS_COUNT) if bits >> index & 1)
+    return frozenset(index for index in range(limits.BUCKETS_COUNT) if bits >> index & 1)
 
 
 def _count(value: object) -> int:
@@ -339,13 +330,13 @@ def _count(value: object) -> int:
 
 
 def _hops(value: object) -> int:
-    if type(value) is not int or not 0 <= value <= HOPS_MAX:
-        raise BadMessage(f"a hop count must be 0 to {HOPS_MAX}")
+    if type(value) is not int or not 0 <= value <= limits.HOPS_MAX:
+        raise BadMessage(f"a hop count must be 0 to {limits.HOPS_MAX}")
     return value
 
 
 def _seq(value: object) -> int:
-    if type(value) is not int or not 0 <= value <= ENTRY_SEQ_MAX:
+    if type(value) is not int or not 0 <= value <= limits.ENTRY_SEQ_MAX:
         raise BadMessage("a seq must be an unsigned 32-bit integer")
     return value
 
@@ -376,7 +367,7 @@ def _height(value: object) -> tuple[bytes, int]:
 
 def _summary(value: object) -> LogSummary:
     match value:
-        case [log_id, list(heads), list(detached)] if len(heads) + len(detached) <= BRANCHES_PER_LOG_MAX:
+        case [log_id, list(heads), list(detached)] if len(heads) + len(detached) <= limits.BRANCHES_PER_LOG_MAX:
             return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_detached_segment, detached)))
         case _:
             raise BadMessage("a log's summary must be [log_id(16), heads, detached segments]")

@@ -15,26 +15,8 @@ from typing import Final
 
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
+from mesh.replication import messages
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST
-from mesh.replication.messages import (
-    Announce,
-    BatchMessage,
-    BucketLogs,
-    Buckets,
-    Bye,
-    Digest,
-    DurableAck,
-    FrontierPart,
-    Hello,
-    Message,
-    Missing,
-    Prune,
-    SummaryRequest,
-    TransferPlan,
-    Want,
-    decode_message,
-    encode_message,
-)
 
 
 class SessionState(Enum):
@@ -45,22 +27,22 @@ class SessionState(Enum):
     CLOSED = auto()
 
 
-TRANSITIONS: Final[dict[tuple[SessionState, type[Message]], SessionState]] = {
-    (SessionState.EXPECT_HELLO, Hello): SessionState.LIVE,
-    (SessionState.EXPECT_HELLO, Bye): SessionState.CLOSED,
-    (SessionState.LIVE, Buckets): SessionState.LIVE,
-    (SessionState.LIVE, BucketLogs): SessionState.LIVE,
-    (SessionState.LIVE, SummaryRequest): SessionState.LIVE,
-    (SessionState.LIVE, FrontierPart): SessionState.LIVE,
-    (SessionState.LIVE, Want): SessionState.LIVE,
-    (SessionState.LIVE, TransferPlan): SessionState.LIVE,
-    (SessionState.LIVE, BatchMessage): SessionState.LIVE,
-    (SessionState.LIVE, Missing): SessionState.LIVE,
-    (SessionState.LIVE, Announce): SessionState.LIVE,
-    (SessionState.LIVE, Digest): SessionState.LIVE,
-    (SessionState.LIVE, Prune): SessionState.LIVE,
-    (SessionState.LIVE, DurableAck): SessionState.LIVE,
-    (SessionState.LIVE, Bye): SessionState.CLOSED,
+TRANSITIONS: Final[dict[tuple[SessionState, type[messages.Message]], SessionState]] = {
+    (SessionState.EXPECT_HELLO, messages.Hello): SessionState.LIVE,
+    (SessionState.EXPECT_HELLO, messages.Bye): SessionState.CLOSED,
+    (SessionState.LIVE, messages.Buckets): SessionState.LIVE,
+    (SessionState.LIVE, messages.BucketLogs): SessionState.LIVE,
+    (SessionState.LIVE, messages.SummaryRequest): SessionState.LIVE,
+    (SessionState.LIVE, messages.FrontierPart): SessionState.LIVE,
+    (SessionState.LIVE, messages.Want): SessionState.LIVE,
+    (SessionState.LIVE, messages.TransferPlan): SessionState.LIVE,
+    (SessionState.LIVE, messages.BatchMessage): SessionState.LIVE,
+    (SessionState.LIVE, messages.Missing): SessionState.LIVE,
+    (SessionState.LIVE, messages.Announce): SessionState.LIVE,
+    (SessionState.LIVE, messages.Digest): SessionState.LIVE,
+    (SessionState.LIVE, messages.Prune): SessionState.LIVE,
+    (SessionState.LIVE, messages.DurableAck): SessionState.LIVE,
+    (SessionState.LIVE, messages.Bye): SessionState.CLOSED,
 }
 
 
@@ -86,9 +68,11 @@ class Session:
 
     def hello(self, zone: str, digest: bytes, quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST) -> bytes:
         """Return our first frame, which is sent without waiting for the peer's."""
-        return encode_message(Hello(self._venue_id, zone, digest, quarantine_digest=quarantine_digest))
+        return messages.encode_message(
+            messages.Hello(self._venue_id, zone, digest, quarantine_digest=quarantine_digest)
+        )
 
-    def receive(self, data: bytes) -> list[Message]:
+    def receive(self, data: bytes) -> list[messages.Message]:
         """Buffer `data` and return the completed messages. After a `PeerError`, the caller must close the link.
 
         Valid messages before the error are discarded. That is safe: they were not acknowledged, and the next
@@ -97,17 +81,17 @@ class Session:
         if self.state is SessionState.CLOSED:
             raise UnexpectedMessage("the link was closed by a bye")
         self._buffer += data
-        messages: list[Message] = []
+        received: list[messages.Message] = []
         start = 0
         while (end := self._frame_end(start)) is not None:
             with memoryview(self._buffer) as view:
                 frame = bytes(view[start + 4 : end])
-            message = decode_message(frame)
+            message = messages.decode_message(frame)
             self._step(message)
-            messages.append(message)
+            received.append(message)
             start = end
         del self._buffer[:start]
-        return messages
+        return received
 
     def _frame_end(self, start: int) -> int | None:
         if len(self._buffer) - start < 4:
@@ -126,11 +110,11 @@ class Session:
             return 4 - len(self._buffer)
         return max(1, 4 + int.from_bytes(self._buffer[:4], "big") - len(self._buffer))
 
-    def _step(self, message: Message) -> None:
+    def _step(self, message: messages.Message) -> None:
         next_state = TRANSITIONS.get((self.state, type(message)))
         if next_state is None:
             raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
-        if isinstance(message, Hello) and message.venue_id != self._venue_id:
+        if isinstance(message, messages.Hello) and message.venue_id != self._venue_id:
             raise WrongVenue("the peer belongs to another venue (or to last year's)")
         self.state = next_state
 

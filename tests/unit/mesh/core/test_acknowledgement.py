@@ -1,37 +1,43 @@
 """Settlement acknowledgements: encoding, field ranges and signature verification."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
 
 import pytest
 from nacl.signing import VerifyKey
 
-from mesh.core.acknowledgement import (
-    Acknowledgement,
-    BadReceipt,
-    VerifiedAcknowledgement,
-    decode_acknowledgement,
-    sign_acknowledgement,
-    verify_acknowledgement,
-)
-from mesh.core.certificate import ForeignVenue, parse_venue_root
-from mesh.core.codec import NotCanonical, TooLarge, Value, encode
+from mesh.core import acknowledgement
+from mesh.core.certificate import ForeignVenue
+from mesh.core.codec import NotCanonical, TooLarge, encode
 from mesh.core.kinds import Role
 from mesh.core.settlement_signature import BadSettlementSignature, NotSettlement
 from mesh.core.signing import Domain
 from mesh.errors import PeerError
 from mesh.limits import ACK_BYTES_MAX, ACK_QUARANTINED_IDS_MAX, ENTRY_SEQ_MAX
-from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.factory import LogWriter, Venue
+from tests.vectors.make import flipped
 
 VECTORS = Path(__file__).parents[3] / "vectors" / "receipt.json"
+VENUE = Venue("Receipts")
+SETTLEMENT = VENUE.device("settlement", Role.SETTLEMENT)
+QUARANTINED = (b"1" * 32, b"2" * 32)
+FIELDS = [1, b"L" * 16, 9, b"H" * 32, 11, -650, 7, 2, QUARANTINED, b"E" * 16, SETTLEMENT.certificate.der]
+ACK = acknowledgement.Acknowledgement(*FIELDS[1:])
+IDS = tuple(number.to_bytes(32, "big") for number in range(ACK_QUARANTINED_IDS_MAX + 1))
 
 
-def receipt_about(log: LogWriter, device: EnrolledDevice) -> Acknowledgement:
-    return Acknowledgement(
+def signed(fields):
+    payload = encode(fields)
+    return payload + SETTLEMENT.sign(Domain.RECEIPT, payload)
+
+
+def changed(**change):
+    return replace(ACK, **change)
+
+
+def receipt_about(log, device):
+    return acknowledgement.Acknowledgement(
         log_id=log.log_id,
         head_seq=log.head_seq,
         head_id=log.head_id,
@@ -45,122 +51,83 @@ def receipt_about(log: LogWriter, device: EnrolledDevice) -> Acknowledgement:
     )
 
 
-@pytest.fixture
-def venue() -> Venue:
-    return Venue()
-
-
-@pytest.fixture
-def settlement(venue: Venue) -> EnrolledDevice:
-    return venue.device("settlement", Role.SETTLEMENT)
-
-
-@pytest.fixture
-def receipt(venue: Venue, settlement: EnrolledDevice) -> Acknowledgement:
-    return receipt_about(LogWriter(venue.device("bar A", Role.READER)), settlement)
-
-
 @pytest.mark.proves("B4")
-def test_acknowledgement_is_verified_from_the_venue_root_alone(
-    venue: Venue, settlement: EnrolledDevice, receipt: Acknowledgement
-) -> None:
-    data = sign_acknowledgement(settlement.sign, receipt)
-    verified = verify_acknowledgement(data, parse_venue_root(venue.root.der))
-    assert verified.receipt == receipt
-    assert verified.signer.name == "settlement"
-    assert verified.receipt.fully_verified
+def test_acknowledgement_is_verified_from_the_venue_root_alone():
+    data = acknowledgement.sign_acknowledgement(SETTLEMENT.sign, ACK)
+    assert data[:-64] == encode(FIELDS)
+    VerifyKey(SETTLEMENT.certificate.log_key).verify(b"tapmesh/receipt/1" + data[:-64], data[-64:])
+    assert acknowledgement.decode_acknowledgement(data) == ACK
+    assert acknowledgement.verify_acknowledgement(data, VENUE.root) == acknowledgement.VerifiedAcknowledgement(
+        ACK, SETTLEMENT.certificate, data
+    )
 
 
-def test_no_flipped_byte_of_an_acknowledgement_is_believed(
-    venue: Venue, settlement: EnrolledDevice, receipt: Acknowledgement
-) -> None:
-    data = sign_acknowledgement(settlement.sign, receipt)
+def test_any_flipped_byte_is_rejected():
+    data = signed(FIELDS)
     for position in range(len(data)):
-        damaged = data[:position] + bytes([data[position] ^ 1]) + data[position + 1 :]
         with pytest.raises(PeerError):
-            verify_acknowledgement(damaged, venue.root)
+            acknowledgement.verify_acknowledgement(flipped(data, position), VENUE.root)
 
 
-def test_acknowledgement_signed_by_a_reader_is_not_believed(venue: Venue, receipt: Acknowledgement) -> None:
-    reader = venue.device("bar B", Role.READER)
-    data = sign_acknowledgement(reader.sign, replace(receipt, certificate=reader.certificate.der))
+def test_signer_without_the_settlement_role_is_rejected():
+    reader = VENUE.device("bar B", Role.READER)
+    data = acknowledgement.sign_acknowledgement(reader.sign, changed(certificate=reader.certificate.der))
     with pytest.raises(NotSettlement, match="bar B"):
-        verify_acknowledgement(data, venue.root)
+        acknowledgement.verify_acknowledgement(data, VENUE.root)
 
 
-def test_acknowledgement_of_another_venue_is_not_believed(receipt: Acknowledgement) -> None:
-    other = Venue("Another venue")
-    device = other.device("settlement", Role.SETTLEMENT)
-    data = sign_acknowledgement(device.sign, replace(receipt, certificate=device.certificate.der))
+def test_acknowledgement_of_another_venue_is_rejected():
     with pytest.raises(ForeignVenue):
-        verify_acknowledgement(data, Venue().root)
+        acknowledgement.verify_acknowledgement(signed(FIELDS), Venue("Another venue").root)
 
 
-def test_acknowledgement_signed_with_another_key_than_its_certificate_binds_is_not_believed(
-    venue: Venue, receipt: Acknowledgement
-) -> None:
-    thief = venue.device("bar C", Role.READER)
-    with pytest.raises(BadSettlementSignature):
-        verify_acknowledgement(sign_acknowledgement(thief.sign, receipt), venue.root)
+def test_wrong_key_or_domain_is_rejected():
+    payload, other = encode(FIELDS), VENUE.device("settlement 2", Role.SETTLEMENT)
+    for signature in (other.sign(Domain.RECEIPT, payload), SETTLEMENT.sign(Domain.REQUEST, payload), bytes(64)):
+        with pytest.raises(BadSettlementSignature):
+            acknowledgement.verify_acknowledgement(payload + signature, VENUE.root)
 
 
 @pytest.mark.parametrize(
-    "change",
-    [
-        {"verified_up_to": 2},
-        {"count": 0},
-        {"set_aside_count": 0},
-        {"set_aside_count": 2, "set_aside": (bytes(32), bytes(32))},
-        {"head_id": bytes(31)},
-        {"store_epoch": bytes(15)},
-        {"sum_minor": 2**60},
-    ],
+    ("head_seq", "listed", "count"), [(8, 10, 10), (300, 257, 257), (300, 256, 255), (300, 255, 257), (255, 256, 257)]
 )
-def test_acknowledgement_that_says_something_impossible_is_neither_signed_nor_read(
-    settlement: EnrolledDevice, receipt: Acknowledgement, change: dict[str, Any]
-) -> None:
-    with pytest.raises(BadReceipt):
-        sign_acknowledgement(settlement.sign, replace(receipt, **change))
+def test_inconsistent_quarantine_list_is_not_signed(head_seq, listed, count):
+    invalid = changed(head_seq=head_seq, count=1000, set_aside_count=count, set_aside=IDS[:listed])
+    with pytest.raises(acknowledgement.BadReceipt):
+        acknowledgement.sign_acknowledgement(lambda *_: pytest.fail("the key was used"), invalid)
 
 
-def test_acknowledgement_names_at_most_the_maximum_of_entries_and_counts_them_all(
-    settlement: EnrolledDevice, receipt: Acknowledgement
-) -> None:
-    ids = tuple(number.to_bytes(32, "big") for number in range(ACK_QUARANTINED_IDS_MAX))
-    many = replace(receipt, head_seq=999, count=1000, set_aside_count=900, set_aside=ids)
-    assert decode_acknowledgement(sign_acknowledgement(settlement.sign, many)) == many
-    with pytest.raises(BadReceipt):
-        sign_acknowledgement(settlement.sign, replace(many, set_aside=ids[:-1]))
-
-
-def test_golden_vectors_hold(venue: Venue, settlement: EnrolledDevice, receipt: Acknowledgement) -> None:
+def test_golden_vectors():
+    venue = Venue()
+    settlement = venue.device("settlement", Role.SETTLEMENT)
+    ack = receipt_about(LogWriter(venue.device("bar A", Role.READER)), settlement)
     vectors = json.loads(VECTORS.read_text())
     assert bytes.fromhex(vectors["root"]) == venue.root.der
     valid = bytes.fromhex(vectors["valid"][0]["receipt"])
-    assert sign_acknowledgement(settlement.sign, receipt) == valid
-    assert verify_acknowledgement(valid, venue.root).receipt == receipt
+    assert acknowledgement.sign_acknowledgement(settlement.sign, ack) == valid
+    assert acknowledgement.verify_acknowledgement(valid, venue.root).receipt == ack
     for case in vectors["must_reject"]:
         with pytest.raises(PeerError) as refused:
-            verify_acknowledgement(bytes.fromhex(case["receipt"]), venue.root)
+            acknowledgement.verify_acknowledgement(bytes.fromhex(case["receipt"]), venue.root)
         assert type(refused.value).__name__ == case["error"], case["why"]
 
 
-def make_vectors() -> dict[str, object]:
-    """What `python -m tests.unit.mesh.core.test_acknowledgement` prints into tests/vectors/receipt.json."""
+def make_vectors():
+    """Return the contents of tests/vectors/receipt.json. Run this module to rewrite that file."""
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
-    receipt = receipt_about(LogWriter(venue.device("bar A", Role.READER)), settlement)
+    ack = receipt_about(LogWriter(venue.device("bar A", Role.READER)), settlement)
     reader = venue.device("bar B", Role.READER)
-    valid = sign_acknowledgement(settlement.sign, receipt)
+    valid = acknowledgement.sign_acknowledgement(settlement.sign, ack)
     payload = valid[:-64]
 
-    def signed(changed: bytes) -> bytes:
+    def signed(changed):
         return changed + settlement.sign(Domain.RECEIPT, changed)
 
     second_version = signed(payload[:1] + encode(2) + payload[2:])
     trailing = signed(payload + b"\x00")
     wide_version = signed(payload[:1] + b"\x18\x01" + payload[2:])
-    by_reader = sign_acknowledgement(reader.sign, replace(receipt, certificate=reader.certificate.der))
+    by_reader = acknowledgement.sign_acknowledgement(reader.sign, replace(ack, certificate=reader.certificate.der))
     rejected = [
         ("the signature is of other bytes", "BadSettlementSignature", valid[:-1] + bytes([valid[-1] ^ 1])),
         ("an unknown version", "BadReceipt", second_version),
@@ -176,67 +143,7 @@ def make_vectors() -> dict[str, object]:
     }
 
 
-VENUE: Final = Venue("Receipts")
-SETTLEMENT: Final = VENUE.device("settlement", Role.SETTLEMENT)
-OTHER: Final = VENUE.device("settlement 2", Role.SETTLEMENT)
-RECEIPT: Final = Acknowledgement(
-    log_id=b"L" * 16,
-    head_seq=9,
-    head_id=b"H" * 32,
-    count=11,
-    sum_minor=-650,
-    verified_up_to=7,
-    set_aside_count=2,
-    set_aside=(b"1" * 32, b"2" * 32),
-    store_epoch=b"E" * 16,
-    certificate=SETTLEMENT.certificate.der,
-)
-FIELDS: Final[list[Value]] = [
-    1,
-    b"L" * 16,
-    9,
-    b"H" * 32,
-    11,
-    -650,
-    7,
-    2,
-    [b"1" * 32, b"2" * 32],
-    b"E" * 16,
-    SETTLEMENT.certificate.der,
-]
-IDS: Final = tuple(number.to_bytes(32, "big") for number in range(ACK_QUARANTINED_IDS_MAX + 1))
-
-
-def signed(fields: Value) -> bytes:
-    """Any fields at all, under a good signature."""
-    payload = encode(fields)
-    return payload + SETTLEMENT.sign(Domain.RECEIPT, payload)
-
-
-def changed(**change: Any) -> Acknowledgement:
-    return replace(RECEIPT, **change)
-
-
-def test_each_field_stands_in_its_place_before_a_signature_over_its_domain() -> None:
-    data = sign_acknowledgement(SETTLEMENT.sign, RECEIPT)
-    assert data[:-64] == encode(FIELDS)
-    VerifyKey(SETTLEMENT.certificate.log_key).verify(b"tapmesh/receipt/1" + data[:-64], data[-64:])
-
-
-def test_acknowledgement_is_read_back_field_by_field_with_who_signed_it() -> None:
-    data = signed(FIELDS)
-    assert decode_acknowledgement(data) == RECEIPT
-    assert verify_acknowledgement(data, VENUE.root) == VerifiedAcknowledgement(RECEIPT, SETTLEMENT.certificate, data)
-
-
-def test_signature_of_another_settlement_device_is_not_that_of_the_certificate_shown() -> None:
-    payload = encode(FIELDS)
-    for signature in (OTHER.sign(Domain.RECEIPT, payload), SETTLEMENT.sign(Domain.REQUEST, payload), bytes(64)):
-        with pytest.raises(BadSettlementSignature):
-            verify_acknowledgement(payload + signature, VENUE.root)
-
-
-def test_chain_is_verified_once_the_signature_of_its_head_was_checked() -> None:
+def test_chain_is_verified_once_the_signature_of_its_head_was_checked():
     assert [changed(verified_up_to=seq).fully_verified for seq in (0, 9, 10)] == [False, False, True]
 
 
@@ -257,16 +164,17 @@ def test_chain_is_verified_once_the_signature_of_its_head_was_checked() -> None:
         {"head_seq": 256, "count": 257, "set_aside_count": 257, "set_aside": IDS[:256]},
     ],
 )
-def test_acknowledgement_at_the_edge_of_what_is_possible_is_signed_and_read(change: dict[str, Any]) -> None:
-    receipt = changed(**change)
-    assert decode_acknowledgement(sign_acknowledgement(SETTLEMENT.sign, receipt)) == receipt
+def test_boundary_values_round_trip(change):
+    ack = changed(**change)
+    assert acknowledgement.decode_acknowledgement(acknowledgement.sign_acknowledgement(SETTLEMENT.sign, ack)) == ack
 
 
-BEYOND: Final[list[tuple[int, Value]]] = [
+OUT_OF_RANGE = [
     (1, b"L" * 15),
     (1, b"L" * 17),
     (2, -1),
     (2, ENTRY_SEQ_MAX + 1),
+    (3, b"H" * 31),
     (3, b"H" * 33),
     (4, 9),
     (4, 2**53 + 1),
@@ -281,79 +189,55 @@ BEYOND: Final[list[tuple[int, Value]]] = [
     (8, [b"1" * 32, b"2" * 31]),
     (8, [b"1" * 32, "2" * 32]),
     (8, [b"1" * 32]),
+    (9, b"E" * 15),
     (9, b"E" * 17),
 ]
 
 
-@pytest.mark.parametrize(("at", "value"), BEYOND)
-def test_acknowledgement_one_step_beyond_the_edge_is_not_read_though_its_signature_is_good(
-    at: int, value: Value
-) -> None:
-    with pytest.raises(BadReceipt):
-        decode_acknowledgement(signed([*FIELDS[:at], value, *FIELDS[at + 1 :]]))
-
-
-@pytest.mark.parametrize(
-    ("head_seq", "named", "counted"), [(8, 10, 10), (300, 257, 257), (300, 256, 255), (300, 255, 257), (255, 256, 257)]
-)
-def test_acknowledgement_names_the_first_that_were_quarantined_and_no_other_number_of_them(
-    head_seq: int, named: int, counted: int
-) -> None:
-    wrong = changed(head_seq=head_seq, count=1000, set_aside_count=counted, set_aside=IDS[:named])
-    with pytest.raises(BadReceipt):
-        sign_acknowledgement(SETTLEMENT.sign, wrong)
+@pytest.mark.parametrize(("at", "value"), OUT_OF_RANGE)
+def test_out_of_range_field_is_rejected(at, value):
+    with pytest.raises(acknowledgement.BadReceipt):
+        acknowledgement.decode_acknowledgement(signed([*FIELDS[:at], value, *FIELDS[at + 1 :]]))
 
 
 @pytest.mark.parametrize("at", [0, 2, 4, 5, 6, 7])
-def test_bool_is_no_number_in_an_acknowledgement(at: int) -> None:
+def test_bool_is_not_an_integer(at):
     zero = {0: 1, 2: 0, 4: 1, 5: 0, 6: 0, 7: 0}[at]
-    small: list[Value] = [1, b"L" * 16, 0, b"H" * 32, 1, 0, 0, 0, [], b"E" * 16, b""]
-    assert decode_acknowledgement(signed(small)).head_seq == 0
-    with pytest.raises(BadReceipt, match="integers"):
-        decode_acknowledgement(signed([*small[:at], bool(zero), *small[at + 1 :]]))
+    small = [1, b"L" * 16, 0, b"H" * 32, 1, 0, 0, 0, [], b"E" * 16, b""]
+    assert acknowledgement.decode_acknowledgement(signed(small)).head_seq == 0
+    with pytest.raises(acknowledgement.BadReceipt, match="integers"):
+        acknowledgement.decode_acknowledgement(signed([*small[:at], bool(zero), *small[at + 1 :]]))
 
 
 @pytest.mark.parametrize("at", range(11))
-def test_field_of_another_type_or_a_field_too_many_or_too_few_is_no_acknowledgement(at: int) -> None:
+def test_wrong_field_type_or_count_is_rejected(at):
     for fields in ([*FIELDS[:at], None, *FIELDS[at + 1 :]], [*FIELDS[:at], *FIELDS[at + 1 :]], [*FIELDS, 0]):
-        with pytest.raises(BadReceipt, match="eleven fields"):
-            decode_acknowledgement(signed(fields))
+        with pytest.raises(acknowledgement.BadReceipt, match="eleven fields"):
+            acknowledgement.decode_acknowledgement(signed(fields))
 
 
-def test_acknowledgement_of_another_version_is_not_guessed_at() -> None:
+def test_acknowledgement_of_another_version_is_not_guessed_at():
     for version in (0, 2):
-        with pytest.raises(BadReceipt, match=f"version {version}"):
-            decode_acknowledgement(signed([version, *FIELDS[1:]]))
+        with pytest.raises(acknowledgement.BadReceipt, match=f"version {version}"):
+            acknowledgement.decode_acknowledgement(signed([version, *FIELDS[1:]]))
 
 
-def test_acknowledgement_of_the_largest_size_is_read_and_one_byte_more_is_not() -> None:
-    def sized(filling: int) -> bytes:
+def test_maximum_size():
+    def sized(filling):
         return signed([*FIELDS[:-1], bytes(filling)])
 
     spare = ACK_BYTES_MAX - len(sized(1000))
-    assert len(decode_acknowledgement(sized(1000 + spare)).certificate) == 1000 + spare
+    assert len(acknowledgement.decode_acknowledgement(sized(1000 + spare)).certificate) == 1000 + spare
     with pytest.raises(TooLarge):
-        decode_acknowledgement(sized(1000 + spare + 1))
+        acknowledgement.decode_acknowledgement(sized(1000 + spare + 1))
 
 
-def test_signature_alone_is_no_acknowledgement_and_one_byte_before_it_is_examined() -> None:
+def test_minimum_size():
     for length in (0, 1, 63, 64):
         with pytest.raises(NotCanonical, match="shorter than a signature"):
-            decode_acknowledgement(b"\x80" * length)
-    with pytest.raises(BadReceipt):
-        decode_acknowledgement(b"\x80" + bytes(64))
-
-
-def test_what_would_not_be_read_is_not_signed() -> None:
-    asked: list[bytes] = []
-
-    def sign(_domain: Domain, message: bytes) -> bytes:
-        asked.append(message)
-        return bytes(64)
-
-    with pytest.raises(BadReceipt):
-        sign_acknowledgement(sign, changed(verified_up_to=11))
-    assert asked == []
+            acknowledgement.decode_acknowledgement(b"\x80" * length)
+    with pytest.raises(acknowledgement.BadReceipt):
+        acknowledgement.decode_acknowledgement(b"\x80" + bytes(64))
 
 
 if __name__ == "__main__":

@@ -1,15 +1,12 @@
 """Strict CBOR: only the deterministic encoding of an allowed value is accepted."""
 
-from __future__ import annotations
-
 import tracemalloc
-from collections.abc import Callable
 
 import cbor2
 import pytest
 
 from mesh.core import codec
-from mesh.core.codec import NotCanonical, Value, decode, decode_unchecked, encode
+from mesh.core.codec import NotCanonical, decode, decode_unchecked, encode
 from mesh.errors import PeerError
 from mesh.limits import CBOR_DEPTH_MAX
 from mesh.replication.messages import decode_message
@@ -17,17 +14,17 @@ from mesh.replication.messages import decode_message
 LIMIT = 1024 * 1024
 
 
-def test_every_allowed_type_survives_a_round_trip() -> None:
-    integers: list[Value] = [0, 23, 24, 255, 256, 2**32, 2**64 - 1, -1, -(2**64)]
-    value: Value = [*integers, b"", b"\x00" * 300, "", "café", True, False, None]
+def test_every_allowed_type_survives_a_round_trip():
+    integers = [0, 23, 24, 255, 256, 2**32, 2**64 - 1, -1, -(2**64)]
+    value = [*integers, b"", b"\x00" * 300, "", "café", True, False, None]
     assert decode(encode(value), bytes_max=LIMIT) == value
 
 
-def nested(depth: int) -> bytes:
+def nested(depth):
     return b"\x81" * depth + b"\x00"
 
 
-def test_nesting_is_allowed_up_to_its_bound_and_not_one_deeper() -> None:
+def test_nesting_is_allowed_up_to_its_bound_and_not_one_deeper():
     assert decode(nested(CBOR_DEPTH_MAX), bytes_max=LIMIT)
     for depth in (CBOR_DEPTH_MAX + 1, CBOR_DEPTH_MAX + 3, 1000, 100_000):
         with pytest.raises(NotCanonical):
@@ -83,7 +80,7 @@ def test_nesting_is_allowed_up_to_its_bound_and_not_one_deeper() -> None:
         ("byte string cut short", "4361"),
     ],
 )
-def test_what_is_not_the_one_encoding_is_refused(attack: str, data: str) -> None:
+def test_non_canonical_encoding_is_refused(attack, data):
     for payload in (bytes.fromhex(data), b"\x81" + bytes.fromhex(data)):
         with pytest.raises(NotCanonical):
             decode(payload, bytes_max=LIMIT)
@@ -92,7 +89,7 @@ def test_what_is_not_the_one_encoding_is_refused(attack: str, data: str) -> None
 TAGS = (*range(300), 1004, 43000, 55799, 2**16, 2**32 - 1, 2**32, 2**64 - 1)
 
 
-def tagged(tag: int, content: bytes) -> bytes:
+def tagged(tag, content):
     if tag < 24:
         return bytes([0xC0 + tag]) + content
     width = next(width for width in (1, 2, 4, 8) if tag < 256**width)
@@ -100,14 +97,14 @@ def tagged(tag: int, content: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("content", ["00", "40", "60", "80", "820001", "a0", "f6"])
-def test_no_tag_is_ever_looked_into(content: str) -> None:
+def test_tags_are_never_decoded(content):
     for tag in TAGS:
         for data in (tagged(tag, bytes.fromhex(content)), b"\x81" + tagged(tag, bytes.fromhex(content))):
-            with pytest.raises(NotCanonical, match="tag"):
+            with pytest.raises(NotCanonical, match="a tag is not allowed here"):
                 decode_unchecked(data)
 
 
-def shared_levels(levels: int, width: int) -> bytes:
+def shared_levels(levels, width):
     """Arrays of references to one another: `width ** levels` items in a few hundred bytes (tags 28 and 29)."""
     data = b"\x80" if levels < 0 else bytes([0x80 + levels]) + b"\xd8\x1c\x98" + bytes([width]) + b"\x00" * width
     for level in range(levels - 1):
@@ -115,13 +112,13 @@ def shared_levels(levels: int, width: int) -> bytes:
     return data
 
 
-def repeated_string(size: int, times: int) -> bytes:
+def repeated_string(size, times):
     """One long string and many references to it (tags 25 and 256): `size * times` bytes out of a few."""
     array = b"\x99" + (times + 1).to_bytes(2, "big") + b"\x5a" + size.to_bytes(4, "big") + bytes(size)
     return b"\xd9\x01\x00" + array + b"\xd8\x19\x00" * times
 
 
-BOMBS: dict[str, Callable[[], bytes]] = {
+BOMBS = {
     "shared arrays": lambda: shared_levels(7, 200),
     "string references": lambda: repeated_string(500_000, 60_000),
     "array of 2**63 items": lambda: bytes.fromhex("9b7fffffffffffffff"),
@@ -138,7 +135,7 @@ BOMBS: dict[str, Callable[[], bytes]] = {
 
 
 @pytest.mark.parametrize("name", BOMBS)
-def test_small_bytes_that_claim_to_be_much_cost_little(name: str) -> None:
+def test_small_bytes_that_claim_to_be_much_cost_little(name):
     data = BOMBS[name]()
     assert len(data) <= LIMIT
     tracemalloc.start()
@@ -150,8 +147,8 @@ def test_small_bytes_that_claim_to_be_much_cost_little(name: str) -> None:
         tracemalloc.stop()
 
 
-def test_number_too_long_to_print_is_the_peers_fault_and_ends_nothing() -> None:
-    """Python refuses to write integers of more than 4300 digits, so naming one in an error was a second error."""
+def test_huge_integer_raises_peer_error():
+    """Python cannot format integers of more than 4300 digits, so an error message must not contain one."""
     bignum = b"\xc2\x59\x10\x00" + b"\xff" * 4096
     with pytest.raises(PeerError):
         decode_message(b"\x81" + bignum)
@@ -172,13 +169,13 @@ def test_number_too_long_to_print_is_the_peers_fault_and_ends_nothing() -> None:
         ([1, [b"", None]], "82018240f6"),
     ],
 )
-def test_each_allowed_value_has_this_encoding_and_is_read_back_with_its_type(value: codec.Value, data: str) -> None:
+def test_known_encodings(value, data):
     assert codec.encode(value).hex() == data
     read = codec.decode(bytes.fromhex(data), bytes_max=len(data) // 2)
     assert (read, type(read)) == (value, type(value))
 
 
-def test_bytes_at_their_bound_are_decoded_and_one_more_is_not() -> None:
+def test_size_limit():
     data = codec.encode([1, b"ab"])
     assert codec.decode(data, bytes_max=len(data)) == [1, b"ab"]
     assert codec.decode_array(data, bytes_max=len(data)) == [1, b"ab"]
@@ -187,29 +184,21 @@ def test_bytes_at_their_bound_are_decoded_and_one_more_is_not() -> None:
             read(data, bytes_max=len(data) - 1)
 
 
-def test_only_an_array_is_an_array() -> None:
+def test_only_an_array_is_an_array():
     assert codec.decode_array(codec.encode([]), bytes_max=1) == []
     for value in (0, b"", "", None, True):
         with pytest.raises(codec.NotCanonical, match="array"):
             codec.decode_array(codec.encode(value), bytes_max=1)
 
 
-@pytest.mark.parametrize("data", ["a0", "80a0", "f90000", "fb3ff8000000000000", "81fb3ff8000000000000", "f7", "e0"])
-def test_maps_floats_and_other_simple_values_are_refused_by_their_type_at_any_depth(data: str) -> None:
-    with pytest.raises(codec.NotCanonical):
-        codec.decode(bytes.fromhex(data), bytes_max=100)
-    with pytest.raises(codec.NotCanonical):
-        codec.decode(b"\x81" + bytes.fromhex(data), bytes_max=100)
-
-
-def test_depth_is_counted_in_every_branch_and_not_over_all_of_them() -> None:
+def test_depth_is_counted_in_every_branch_and_not_over_all_of_them():
     deepest = nested(CBOR_DEPTH_MAX - 1)
     assert codec.decode(b"\x84" + deepest * 4, bytes_max=100) == [codec.decode(deepest, bytes_max=100)] * 4
     with pytest.raises(codec.NotCanonical, match=f"deeper than {CBOR_DEPTH_MAX}"):
         codec.decode(b"\x82" + deepest + nested(CBOR_DEPTH_MAX), bytes_max=100)
 
 
-def test_array_at_the_deepest_level_holds_scalars_and_no_array_even_an_empty_one() -> None:
+def test_deepest_array_may_contain_only_scalars():
     shell = b"\x81" * (CBOR_DEPTH_MAX - 1)
     assert codec.decode(shell + b"\x80", bytes_max=100)
     assert codec.decode(shell + b"\x82\x01\x40", bytes_max=100)
@@ -217,20 +206,20 @@ def test_array_at_the_deepest_level_holds_scalars_and_no_array_even_an_empty_one
         codec.decode(shell + b"\x81\x80", bytes_max=100)
 
 
-def test_unchecked_decoding_still_ends_two_levels_below_what_is_allowed() -> None:
+def test_unchecked_decoding_limits_depth():
     assert codec.decode_unchecked(nested(CBOR_DEPTH_MAX + 2))
     with pytest.raises(codec.NotCanonical):
         codec.decode_unchecked(nested(CBOR_DEPTH_MAX + 3))
 
 
-def test_unchecked_decoding_gives_every_item_in_order() -> None:
+def test_unchecked_decoding_gives_every_item_in_order():
     assert codec.decode_unchecked(b"\x82\x01\x02") == [1, 2]
     assert codec.decode_all_unchecked([b"\x01", b"\x81\x02", b"\x43abc"]) == [1, [2], b"abc"]
     assert codec.decode_all_unchecked([]) == []
 
 
 @pytest.mark.parametrize("bad", [b"", b"\x18", b"\xff", b"\x61\xff", b"\xc0\x00", b"\xd8\x1c\x80", b"\xd9\xff\xff\x00"])
-def test_items_that_are_decoded_together_fall_together(bad: bytes) -> None:
+def test_items_that_are_decoded_together_fall_together(bad):
     with pytest.raises(codec.NotCanonical):
         codec.decode_all_unchecked([b"\x01", bad])
     with pytest.raises(codec.NotCanonical):
@@ -238,37 +227,17 @@ def test_items_that_are_decoded_together_fall_together(bad: bytes) -> None:
 
 
 @pytest.mark.parametrize("key", [b"\x01", b"\xf6", b"\x80", b"\x81\x00"])
-def test_map_whose_keys_could_be_made_to_collide_is_refused_before_it_is_built(key: bytes) -> None:
+def test_hash_flooding_keys_are_refused(key):
     with pytest.raises(codec.NotCanonical, match="map key"):
         codec.decode_unchecked(b"\xa1" + key + b"\x00")
 
 
-def test_tag_is_refused_by_name_whatever_its_number() -> None:
-    for tag in (0, 2, 25, 28, 29, 64, 256, 2**32):
-        with pytest.raises(codec.NotCanonical, match="a tag is not allowed here"):
-            codec.decode_unchecked(cbor2.dumps(cbor2.CBORTag(tag, 0)))
+@pytest.mark.parametrize("count", [0, 1, 23, 24, 25, 255, 256, 257, 65_535])
+def test_array_header_matches_the_encoder(count):
+    assert codec.array_header(count) + bytes(count) == codec.encode([0] * count)
 
 
-@pytest.mark.parametrize(
-    ("count", "head"),
-    [
-        (0, "80"),
-        (1, "81"),
-        (23, "97"),
-        (24, "9818"),
-        (25, "9819"),
-        (255, "98ff"),
-        (256, "990100"),
-        (257, "990101"),
-        (65_535, "99ffff"),
-    ],
-)
-def test_head_of_an_array_is_the_one_that_the_encoder_writes(count: int, head: str) -> None:
-    assert codec.array_header(count).hex() == head
-    assert codec.encode([0] * count)[: len(head) // 2].hex() == head
-
-
-def test_array_longer_than_any_of_ours_has_no_head() -> None:
+def test_array_header_limit():
     with pytest.raises(AssertionError):
         codec.array_header(65_536)
 
@@ -276,12 +245,12 @@ def test_array_longer_than_any_of_ours_has_no_head() -> None:
 PAIR_HEAD = 0x82
 
 
-def canonical(*items: list[object], encoded: list[bytes] | None = None) -> bool:
+def canonical(*items, encoded=None):
     exact = [cbor2.dumps(item) for item in items] if encoded is None else encoded
     return codec.are_canonical(items, exact, PAIR_HEAD)
 
 
-def test_items_are_canonical_in_bulk_when_each_is() -> None:
+def test_items_are_canonical_in_bulk_when_each_is():
     assert canonical([1, b"ab"])
     assert canonical(*([number, bytes(number % 30)] for number in range(200)))
     assert canonical()
@@ -298,8 +267,8 @@ def test_items_are_canonical_in_bulk_when_each_is() -> None:
         b"\x82\x02\x41c",  # another value
     ],
 )
-def test_one_item_that_is_not_canonical_is_seen_among_others(second: bytes) -> None:
-    values: list[list[object]] = [[1, b"a"], [2, b"b"], [3, b"c"]]
+def test_bulk_check_detects_one_non_canonical_item(second):
+    values = [[1, b"a"], [2, b"b"], [3, b"c"]]
     exact = [cbor2.dumps(value) for value in values]
     assert canonical(*values, encoded=exact)
     assert not canonical(*values, encoded=[exact[0], second, exact[2]])

@@ -1,7 +1,5 @@
 """Device name validation and confusable names."""
 
-from __future__ import annotations
-
 import pytest
 from cryptography import x509
 
@@ -14,13 +12,13 @@ from tests.factory import Venue
 @pytest.mark.parametrize(
     "name", ["B", "Bar A", "Café", "吧台", "bar-2 (left)", "🍺 tent", "x" * 63, "x" * 64, "ü" * 32]
 )
-def test_name_that_can_be_read_aloud_is_good(name: str) -> None:
+def test_valid_names(name):
     assert check_device_name(name) is None
 
 
-def test_name_has_one_to_64_characters() -> None:
-    said = f"a device's name must have 1 to {NAME_CHARS_MAX} characters"
-    assert [check_device_name(name) for name in ("", "x" * 65, "x" * 1000)] == [said] * 3
+def test_name_has_one_to_64_characters():
+    expected = f"a device's name must have 1 to {NAME_CHARS_MAX} characters"
+    assert [check_device_name(name) for name in ("", "x" * 65, "x" * 1000)] == [expected] * 3
     assert check_device_name("x" * 64) is check_device_name("x") is None
 
 
@@ -43,7 +41,7 @@ def test_name_has_one_to_64_characters() -> None:
         "\u212bngstrom",
     ],
 )
-def test_name_that_hides_something_or_has_two_spellings_is_refused(name: str) -> None:
+def test_name_that_hides_something_or_has_two_spellings_is_refused(name):
     assert check_device_name(name) == "a device's name must be printable NFC text without surrounding spaces"
 
 
@@ -61,7 +59,7 @@ def test_name_that_hides_something_or_has_two_spellings_is_refused(name: str) ->
         ("℡", "TEL"),
     ],
 )
-def test_names_that_a_person_would_confuse_are_the_same(left: str, right: str) -> None:
+def test_names_that_a_person_would_confuse_are_the_same(left, right):
     assert same_device_name(left, right) is True
     assert same_device_name(right, left) is True
 
@@ -69,7 +67,7 @@ def test_names_that_a_person_would_confuse_are_the_same(left: str, right: str) -
 @pytest.mark.parametrize(
     ("left", "right"), [("Bar A", "Bar B"), ("Bar A", "BarA"), ("Bar 1", "Bar 11"), ("", "a"), ("Cafe", "Café")]
 )
-def test_names_that_differ_are_two(left: str, right: str) -> None:
+def test_names_that_differ_are_two(left, right):
     assert same_device_name(left, right) is False
     assert same_device_name(right, left) is False
 
@@ -77,14 +75,14 @@ def test_names_that_differ_are_two(left: str, right: str) -> None:
 @pytest.mark.parametrize(
     ("name", "fits"), [("ü" * 32, True), ("ü" * 32 + "x", False), ("酒" * 21, True), ("酒" * 22, False)]
 )
-def test_letters_that_are_not_ascii_count_as_the_bytes_a_certificate_has_for_them(name: str, fits: bool) -> None:
+def test_length_is_limited_in_utf8_bytes(name, fits):
     problem = check_device_name(name)
     assert (problem is None) is fits
     assert fits or "64 bytes" in str(problem)
 
 
 @pytest.mark.parametrize("venue", ["ü" * 64, "x" + "酒" * 63, "Riverside"])
-def test_event_of_any_name_has_a_root_and_devices_of_the_longest_names(venue: str) -> None:
+def test_long_names_fit_certificates(venue):
     made = Venue(venue)
     assert made.device("ü" * 32, Role.READER).certificate.name == "ü" * 32
     (shown,) = x509.load_der_x509_certificate(made.root.der).subject

@@ -1,7 +1,5 @@
 """Entry encoding, ids and signatures."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest
@@ -28,7 +26,7 @@ KEY = SigningKey(bytes(32))
 PUBLIC_KEY = bytes(KEY.verify_key)
 
 
-def sign(message: bytes) -> bytes:
+def sign(message):
     return KEY.sign(message).signature
 
 
@@ -41,9 +39,7 @@ def sign(message: bytes) -> bytes:
     kind=st.integers(0, ENTRY_KIND_MAX),
     body=st.binary(max_size=300),
 )
-def test_entry_reads_as_it_was_written_and_its_name_follows_from_its_bytes(
-    log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes
-) -> None:
+def test_entry_round_trips_with_a_deterministic_id(log_id, seq, prev, time_ms, kind, body):
     data = sign_entry(sign, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body)
     again = sign_entry(sign, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body)
     entry = decode_entry(data)
@@ -52,21 +48,21 @@ def test_entry_reads_as_it_was_written_and_its_name_follows_from_its_bytes(
     assert entry.id == hashlib.sha256(data).digest() == entry_id(again)
 
 
-def test_log_is_named_by_its_first_entry() -> None:
+def test_log_id_derives_from_the_genesis():
     data = sign_entry(sign, log_id=b"", seq=0, prev=NO_PREV, time_ms=0, kind=0, body=b"")
     assert decode_entry(data).log_id == hashlib.sha256(data).digest()[:16]
 
 
-def test_largest_entry_fits_its_bound_and_one_byte_more_is_refused_where_it_is_made() -> None:
+def test_body_size_limit():
     fields = {"log_id": bytes(16), "seq": ENTRY_SEQ_MAX, "prev": bytes(32), "time_ms": TIME_MS_MAX}
-    data = sign_entry(sign, **fields, kind=ENTRY_KIND_MAX, body=bytes(ENTRY_BODY_BYTES_MAX))  # type: ignore[arg-type]
+    data = sign_entry(sign, **fields, kind=ENTRY_KIND_MAX, body=bytes(ENTRY_BODY_BYTES_MAX))
     assert len(data) <= ENTRY_BYTES_MAX
     assert len(decode_entry(data).body) == ENTRY_BODY_BYTES_MAX
     with pytest.raises(BadField):
-        sign_entry(sign, **fields, kind=0, body=bytes(ENTRY_BODY_BYTES_MAX + 1))  # type: ignore[arg-type]
+        sign_entry(sign, **fields, kind=0, body=bytes(ENTRY_BODY_BYTES_MAX + 1))
 
 
-def test_more_bytes_than_any_entry_has_are_not_even_decoded() -> None:
+def test_more_bytes_than_any_entry_has_are_not_even_decoded():
     with pytest.raises(TooLarge):
         decode_entry(b"\x87" * (ENTRY_BYTES_MAX + 1))
 
@@ -81,14 +77,14 @@ def test_more_bytes_than_any_entry_has_are_not_even_decoded() -> None:
         {"prev": b""},
     ],
 )
-def test_entry_that_others_would_refuse_is_not_signed(deviation: dict[str, int | bytes]) -> None:
-    fields: dict[str, int | bytes] = {"log_id": bytes(16), "seq": 1, "prev": bytes(32), "time_ms": 0, "kind": 0}
+def test_entry_that_others_would_refuse_is_not_signed(deviation):
+    fields = {"log_id": bytes(16), "seq": 1, "prev": bytes(32), "time_ms": 0, "kind": 0}
     with pytest.raises(BadField):
-        sign_entry(sign, body=b"", **{**fields, **deviation})  # type: ignore[arg-type]
+        sign_entry(sign, body=b"", **{**fields, **deviation})
 
 
 @pytest.mark.proves("S1.11")
-def test_signature_covers_every_byte_and_is_good_for_nothing_else() -> None:
+def test_signature_binds_payload_domain_and_key():
     data = sign_entry(sign, log_id=bytes(16), seq=1, prev=bytes(32), time_ms=0, kind=16, body=b"money")
     verify_signature(data, PUBLIC_KEY)
     for at in range(len(data)):

@@ -1,7 +1,5 @@
 """Building and verifying fork proofs."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -17,7 +15,7 @@ VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)
 
 
-def forked(body: bytes = b"") -> tuple[LogWriter, LogWriter]:
+def forked(body=b""):
     log = LogWriter(BAR)
     log.append(99, b"shared")
     branch = log.fork()
@@ -34,17 +32,17 @@ BODY = PROOF.body
 
 
 @pytest.mark.proves("B2")
-def test_two_entries_at_one_seq_convict_their_log_from_the_venue_root_alone() -> None:
+def test_proof_verifies_with_only_the_venue_root():
     proof = check_fork_proof(BODY, VENUE.root)
     assert (proof.log_id, proof.seq, proof.body) == (LOG.log_id, 2, BODY)
 
 
-def test_equal_evidence_has_equal_bytes_wherever_it_is_made() -> None:
+def test_equal_evidence_has_equal_bytes_wherever_it_is_made():
     assert prove_fork(GENESIS, OTHER, ONE, VENUE.root) == PROOF
 
 
 @pytest.mark.proves("B2")
-def test_no_byte_of_a_proof_can_be_changed() -> None:
+def test_no_byte_of_a_proof_can_be_changed():
     for at in range(len(BODY)):
         for bit in (0x01, 0x80):
             with pytest.raises(PeerError):
@@ -52,13 +50,13 @@ def test_no_byte_of_a_proof_can_be_changed() -> None:
 
 
 @given(st.integers(0, len(BODY) - 1), st.integers(1, 255))
-def test_proof_with_any_other_value_of_a_byte_or_cut_short_proves_nothing(at: int, change: int) -> None:
+def test_corrupt_proof_is_rejected(at, change):
     for data in (BODY[:at] + bytes([BODY[at] ^ change]) + BODY[at + 1 :], BODY[:at], BODY + BODY[:at] + b"\x00"):
         with pytest.raises(PeerError):
             check_fork_proof(data, VENUE.root)
 
 
-def test_honest_log_convicts_nobody() -> None:
+def test_honest_log_yields_no_proof():
     log = LogWriter(BAR)
     for _ in range(4):
         log.append(99, b"")
@@ -68,7 +66,7 @@ def test_honest_log_convicts_nobody() -> None:
                 prove_fork(log.entries[0], one, other, VENUE.root)
 
 
-def test_two_logs_of_one_device_are_no_fork() -> None:
+def test_separate_logs_are_not_a_fork():
     """Every process start opens new logs: a restored backup must not convict itself."""
     one, other = LogWriter(BAR, number=1), LogWriter(BAR, number=2)
     one.append(99, b"")
@@ -78,7 +76,7 @@ def test_two_logs_of_one_device_are_no_fork() -> None:
 
 
 @pytest.mark.proves("B2")
-def test_stranger_cannot_frame_a_reader() -> None:
+def test_another_device_cannot_forge_a_proof():
     rogue = VENUE.device("rogue", Role.READER)
     log = LogWriter(BAR)
     log.append(99, b"true")
@@ -89,11 +87,11 @@ def test_stranger_cannot_frame_a_reader() -> None:
         prove_fork(log.entries[0], log.entries[1], framed.entries[1], VENUE.root)
 
 
-def test_fork_of_two_huge_entries_has_no_proof_that_fits_and_is_no_error() -> None:
+def test_oversized_proof_is_omitted():
     log, branch = forked(bytes(ENTRY_BODY_BYTES_MAX // 2))
     assert prove_fork(log.entries[0], log.entries[2], branch.entries[2], VENUE.root) is None
 
 
-def test_proof_fits_an_entry() -> None:
+def test_proof_fits_an_entry():
     control = LogWriter(VENUE.device("witness", Role.COURIER))
     assert entry_id(control.append(Kind.FORK_PROOF, BODY)) == control.head_id

@@ -1,10 +1,7 @@
 """The fields and extensions of issued certificates."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
-from typing import Final
 
 import pytest
 from cryptography import x509
@@ -24,18 +21,18 @@ from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Role
 
 
-def key_of(label: str) -> Ed25519PrivateKey:
+def key_of(label):
     return Ed25519PrivateKey.from_private_bytes(hashlib.sha256(label.encode()).digest())
 
 
-AUTHORITY: Final = key_of("authority")
-ROOT_DER: Final = issue_root(AUTHORITY, venue="Riverside", serial=77)
-ROOT: Final = parse_venue_root(ROOT_DER)
-LINK: Final = key_of("link").public_key().public_bytes_raw()
-LOG: Final = key_of("log").public_key().public_bytes_raw()
-ROLES: Final = frozenset({Role.READER, Role.TILL})
-DEVICE: Final = issue_device(AUTHORITY, ROOT, name="Bar A", link_key=LINK, log_key=LOG, roles=ROLES, serial=4711)
-NO_USAGE: Final = {
+AUTHORITY = key_of("authority")
+ROOT_DER = issue_root(AUTHORITY, venue="Riverside", serial=77)
+ROOT = parse_venue_root(ROOT_DER)
+LINK = key_of("link").public_key().public_bytes_raw()
+LOG = key_of("log").public_key().public_bytes_raw()
+ROLES = frozenset({Role.READER, Role.TILL})
+DEVICE = issue_device(AUTHORITY, ROOT, name="Bar A", link_key=LINK, log_key=LOG, roles=ROLES, serial=4711)
+NO_USAGE = {
     "content_commitment": False,
     "key_encipherment": False,
     "data_encipherment": False,
@@ -43,26 +40,26 @@ NO_USAGE: Final = {
     "encipher_only": False,
     "decipher_only": False,
 }
-FOR_EVER: Final = (
+FOR_EVER = (
     datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC),
     datetime.datetime(9999, 12, 31, 23, 59, 59, tzinfo=datetime.UTC),
 )
 
 
-def extensions_of(der: bytes) -> dict[x509.ObjectIdentifier, tuple[bool, x509.ExtensionType]]:
+def extensions_of(der):
     found = x509.load_der_x509_certificate(der).extensions
     return {extension.oid: (extension.critical, extension.value) for extension in found}
 
 
-def dates_of(certificate: x509.Certificate) -> tuple[datetime.datetime, datetime.datetime]:
+def dates_of(certificate):
     return certificate.not_valid_before_utc, certificate.not_valid_after_utc
 
 
-def common_names(name: x509.Name) -> list[tuple[x509.ObjectIdentifier, str | bytes]]:
+def common_names(name):
     return [(attribute.oid, attribute.value) for attribute in name]
 
 
-def test_root_names_itself_twice_and_carries_the_authoritys_key_and_serial_number() -> None:
+def test_root_fields():
     root = x509.load_der_x509_certificate(ROOT_DER)
     expected = [(NameOID.COMMON_NAME, "Riverside")]
     assert (common_names(root.subject), common_names(root.issuer)) == (expected, expected)
@@ -73,7 +70,7 @@ def test_root_names_itself_twice_and_carries_the_authoritys_key_and_serial_numbe
     key.verify(root.signature, root.tbs_certificate_bytes)
 
 
-def test_root_may_sign_devices_and_nothing_below_them_and_no_data() -> None:
+def test_root_extensions():
     usage = x509.KeyUsage(digital_signature=False, key_cert_sign=True, crl_sign=True, **NO_USAGE)
     identifier = x509.SubjectKeyIdentifier.from_public_key(AUTHORITY.public_key())
     assert extensions_of(ROOT_DER) == {
@@ -83,14 +80,14 @@ def test_root_may_sign_devices_and_nothing_below_them_and_no_data() -> None:
     }
 
 
-def test_root_of_a_test_event_differs_by_one_mark_that_earlier_versions_pass_over() -> None:
+def test_test_event_adds_a_non_critical_extension():
     der = issue_root(AUTHORITY, venue="Riverside", serial=77, is_test=True)
     marked = {TEST_EVENT_OID: (False, x509.UnrecognizedExtension(TEST_EVENT_OID, b"\x05\x00"))}
     assert extensions_of(der) == extensions_of(ROOT_DER) | marked
     assert (parse_venue_root(der).is_test, ROOT.is_test) == (True, False)
 
 
-def test_device_is_named_under_its_venue_with_its_link_key_and_serial_number() -> None:
+def test_device_fields():
     device = x509.load_der_x509_certificate(DEVICE.der)
     assert common_names(device.subject) == [(NameOID.COMMON_NAME, "Bar A")]
     assert common_names(device.issuer) == [(NameOID.COMMON_NAME, "Riverside")]
@@ -101,7 +98,7 @@ def test_device_is_named_under_its_venue_with_its_link_key_and_serial_number() -
     AUTHORITY.public_key().verify(device.signature, device.tbs_certificate_bytes)
 
 
-def test_device_signs_data_at_both_ends_of_a_link_and_issues_nothing() -> None:
+def test_device_signs_data_at_both_ends_of_a_link_and_issues_nothing():
     usage = x509.KeyUsage(digital_signature=True, key_cert_sign=False, crl_sign=False, **NO_USAGE)
     both_ends = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(AUTHORITY.public_key())
@@ -114,12 +111,13 @@ def test_device_signs_data_at_both_ends_of_a_link_and_issues_nothing() -> None:
     }
 
 
-def test_issued_certificate_matches_its_parsed_form() -> None:
+def test_issued_certificate_matches_its_parsed_form():
     assert (DEVICE.name, DEVICE.serial, DEVICE.roles) == ("Bar A", 4711, ROLES)
     assert (DEVICE.link_key, DEVICE.log_key) == (LINK, LOG)
+    assert issue_device(AUTHORITY, ROOT, name="Bar A", link_key=LINK, log_key=LOG, roles=ROLES, serial=4711) == DEVICE
 
 
-def test_certificate_that_readers_would_refuse_is_never_issued() -> None:
+def test_certificate_that_readers_would_refuse_is_never_issued():
     with pytest.raises(BadBinding):
         issue_device(AUTHORITY, ROOT, name="Bar A", link_key=LINK, log_key=LINK, roles=ROLES, serial=5)
     with pytest.raises(BadSubject):

@@ -1,26 +1,25 @@
 """Join code encoding, check character and welcome certificate."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
-from typing import Final
+import string
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
+from hypothesis import given
+from hypothesis import strategies as st
 
 from mesh.core import join_code
 from mesh.core.issuance import NOT_AFTER, NOT_BEFORE
 from mesh.limits import CERTIFICATE_BYTES_MAX
 
-POWERS: Final = (2, 4, 8, 16, 5, 10, 20, 13, 26, 17, 7, 14, 28, 29, 31, 27, 19, 3, 6, 12, 24, 21, 15, 30)
+POWERS = (2, 4, 8, 16, 5, 10, 20, 13, 26, 17, 7, 14, 28, 29, 31, 27, 19, 3, 6, 12, 24, 21, 15, 30)
 """x, x^2, ... x^24 in GF(32) with x^5 = x^2 + 1, worked out by hand."""
-PRINTED: Final = [
+PRINTED = [
     (join_code.JoinCode(bytes(8), bytes(7)), "00000-00000-00000-00000-00000"),
     (join_code.JoinCode(b"\xff" * 8, b"\xff" * 7), "ZZZZZ-ZZZZZ-ZZZZZ-ZZZZZ-ZZZZW"),
     (join_code.JoinCode(bytes(range(8)), bytes(range(8, 15))), "000G4-0R40M-30E20-9185G-R38EV"),
@@ -30,17 +29,14 @@ PRINTED: Final = [
 ]
 
 
-# -- The code ----------------------------------------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize(("code", "text"), PRINTED)
-def test_code_is_printed_and_read_like_this(code: join_code.JoinCode, text: str) -> None:
+def test_code_is_printed_and_read_like_this(code, text):
     assert join_code.format_code(code) == str(code) == text
     assert join_code.parse_code(text) == code
 
 
 @pytest.mark.parametrize("at", range(24))
-def test_check_character_of_a_single_one_is_the_power_that_belongs_to_its_place(at: int) -> None:
+def test_check_character_weights(at):
     data = (1 << 5 * (23 - at)).to_bytes(15, "big")
     code = join_code.JoinCode(data[:8], data[8:])
     plain = "0" * at + "1" + "0" * (23 - at) + join_code.ALPHABET[POWERS[at]]
@@ -48,14 +44,14 @@ def test_check_character_of_a_single_one_is_the_power_that_belongs_to_its_place(
     assert join_code.parse_code(plain) == code
 
 
-def test_check_character_of_two_is_the_sum_of_both() -> None:
+def test_check_character_of_two_is_the_sum_of_both():
     symbols = [0] * 24
     symbols[3], symbols[20] = 1, 1
     plain = "".join(join_code.ALPHABET[symbol] for symbol in [*symbols, POWERS[3] ^ POWERS[20]])
     assert join_code.format_code(join_code.parse_code(plain)).replace("-", "") == plain
 
 
-def test_each_character_of_the_alphabet_stands_for_its_own_five_bits() -> None:
+def test_each_character_of_the_alphabet_stands_for_its_own_five_bits():
     assert join_code.ALPHABET == "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
     for value in range(32):
         code = join_code.JoinCode((value << 3).to_bytes(1, "big") + bytes(7), bytes(7))
@@ -74,12 +70,12 @@ def test_each_character_of_the_alphabet_stands_for_its_own_five_bits() -> None:
         "000G4–0R40M—30E20_9I85G-R38EV",
     ],
 )
-def test_code_is_read_however_it_is_typed(typed: str) -> None:
+def test_code_is_read_however_it_is_typed(typed):
     assert join_code.parse_code(typed) == join_code.JoinCode(bytes(range(8)), bytes(range(8, 15)))
 
 
 @pytest.mark.parametrize(
-    ("typed", "said"),
+    ("typed", "expected"),
     [
         ("", "25 characters, not 0"),
         ("-", "25 characters, not 0"),
@@ -93,16 +89,13 @@ def test_code_is_read_however_it_is_typed(typed: str) -> None:
         ("00G04-0R40M-30E20-9185G-R38EV", "two are swapped"),
     ],
 )
-def test_what_is_no_code_is_refused_with_what_is_wrong_and_nothing_is_sent(typed: str, said: str) -> None:
+def test_invalid_code_messages(typed, expected):
     with pytest.raises(join_code.BadCode) as refused:
         join_code.parse_code(typed)
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
 
 
-# -- Pin and digest ----------------------------------------------------------------------------------------------------
-
-
-def test_pin_is_the_scrypt_that_the_specification_names() -> None:
+def test_pin_is_the_scrypt_that_the_specification_names():
     expected = hashlib.scrypt(
         b"certificate", salt=b"tapmesh/join/pin/1", n=2**15, r=8, p=1, maxmem=64 * 1024 * 1024, dklen=8
     )
@@ -110,19 +103,17 @@ def test_pin_is_the_scrypt_that_the_specification_names() -> None:
     assert type(join_code.welcome_pin(b"certificate")) is bytes
 
 
-def test_digest_of_a_secret_is_bound_to_its_venue() -> None:
+def test_digest_of_a_secret_is_bound_to_its_venue():
     digest = join_code.secret_digest(b"V" * 32, b"secret!")
     assert digest == hashlib.sha256(b"tapmesh/join/secret/1" + b"V" * 32 + b"secret!").digest()
     assert digest != join_code.secret_digest(b"W" * 32, b"secret!")
 
 
-# -- The office's certificate ------------------------------------------------------------------------------------------
-
-OFFICE: Final = Ed25519PrivateKey.from_private_bytes(hashlib.sha256(b"office").digest())
-VENUE_ID: Final = bytes(range(32))
+OFFICE = Ed25519PrivateKey.from_private_bytes(hashlib.sha256(b"office").digest())
+VENUE_ID = bytes(range(32))
 
 
-def shown(*names: str, key: Ed25519PrivateKey | ec.EllipticCurvePrivateKey = OFFICE) -> bytes:
+def self_signed(*names, key=OFFICE):
     """A self-signed certificate with these common names."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text) for text in names])
     builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
@@ -131,7 +122,7 @@ def shown(*names: str, key: Ed25519PrivateKey | ec.EllipticCurvePrivateKey = OFF
     return builder.sign(key, algorithm).public_bytes(Encoding.DER)
 
 
-def test_welcome_certificate_is_self_signed_and_named_for_the_venue() -> None:
+def test_welcome_certificate_is_self_signed_and_named_for_the_venue():
     der = join_code.issue_welcome(OFFICE, VENUE_ID, serial=4711)
     certificate = x509.load_der_x509_certificate(der)
     expected = [(NameOID.COMMON_NAME, VENUE_ID.hex())]
@@ -150,21 +141,77 @@ def test_welcome_certificate_is_self_signed_and_named_for_the_venue() -> None:
 @pytest.mark.parametrize(
     "names", [(), (VENUE_ID.hex(), VENUE_ID.hex()), (VENUE_ID.hex()[:-2],), (VENUE_ID.hex()[:62], "x"), ("00",)]
 )
-def test_certificate_that_names_no_venue_is_not_welcome(names: tuple[str, ...]) -> None:
+def test_certificate_without_a_venue_id_is_refused(names):
     with pytest.raises(join_code.BadWelcomeCertificate, match="no venue id"):
-        join_code.welcome_venue(shown(*names))
+        join_code.welcome_venue(self_signed(*names))
 
 
 @pytest.mark.parametrize(
-    "der", [b"", b"\x30", shown("xyz"), shown("Bar A"), shown(VENUE_ID.hex())[:-1], shown(VENUE_ID.hex()) + b"\x00"]
+    "der",
+    [
+        b"",
+        b"\x30",
+        self_signed("xyz"),
+        self_signed("Bar A"),
+        self_signed(VENUE_ID.hex())[:-1],
+        self_signed(VENUE_ID.hex()) + b"\x00",
+    ],
 )
-def test_what_is_no_certificate_of_an_office_is_not_welcome(der: bytes) -> None:
+def test_malformed_welcome_certificate_is_refused(der):
     with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
         join_code.welcome_venue(der)
 
 
-def test_certificate_of_the_largest_size_is_examined_and_one_byte_more_is_not() -> None:
+def test_welcome_certificate_size_limit():
     with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
         join_code.welcome_venue(b"\x30" * CERTIFICATE_BYTES_MAX)
     with pytest.raises(join_code.BadWelcomeCertificate, match=f"{CERTIFICATE_BYTES_MAX + 1} bytes"):
         join_code.welcome_venue(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))
+
+
+codes = st.builds(join_code.JoinCode, st.binary(min_size=8, max_size=8), st.binary(min_size=7, max_size=7))
+
+
+@given(codes)
+def test_code_round_trips_despite_sloppy_typing(code):
+    text = join_code.format_code(code)
+    assert [len(group) for group in text.split("-")] == [5] * 5
+    sloppy = text.replace("-", " ").lower().replace("0", "o").replace("1", "l")
+    assert (
+        join_code.parse_code(text)
+        == join_code.parse_code(sloppy)
+        == join_code.parse_code(text.replace("-", ""))
+        == code
+    )
+
+
+@given(codes, st.integers(0, 24), st.sampled_from(join_code.ALPHABET))
+def test_any_wrong_character_is_detected(code, at, wrong):
+    plain = join_code.format_code(code).replace("-", "")
+    typed = plain[:at] + wrong + plain[at + 1 :]
+    if typed == plain:
+        assert join_code.parse_code(typed) == code
+    else:
+        with pytest.raises(join_code.BadCode):
+            join_code.parse_code(typed)
+
+
+@given(codes, st.integers(0, 24), st.integers(0, 24))
+def test_any_two_swapped_characters_are_noticed(code, one, other):
+    symbols = list(join_code.format_code(code).replace("-", ""))
+    symbols[one], symbols[other] = symbols[other], symbols[one]
+    typed = "".join(symbols)
+    if typed == join_code.format_code(code).replace("-", ""):
+        assert join_code.parse_code(typed) == code
+    else:
+        with pytest.raises(join_code.BadCode):
+            join_code.parse_code(typed)
+
+
+@given(st.text(alphabet=string.printable, max_size=60))
+def test_arbitrary_text_parses_or_raises_bad_code(text):
+    try:
+        code = join_code.parse_code(text)
+    except join_code.BadCode:
+        return
+    assert join_code.parse_code(join_code.format_code(code)) == code

@@ -1,11 +1,6 @@
 """Configuration files in the encodings that editors produce."""
 
-from __future__ import annotations
-
 import codecs
-from collections.abc import Callable
-from pathlib import Path
-from typing import Final
 
 import pytest
 
@@ -14,7 +9,7 @@ from mesh.shell.service.settings import SETTINGS_FILE, read_settings
 from mesh.testing.command.packaged import read_packaged
 from mesh.testing.scenario import load_scenario, parse_scenario
 
-SAVED: Final[dict[str, Callable[[str], bytes]]] = {
+SAVED = {
     "with a byte order mark": lambda text: text.encode("utf-8-sig"),
     "with Windows' ends of lines": lambda text: text.replace("\n", "\r\n").encode(),
     "as UTF-16": lambda text: codecs.BOM_UTF16_LE + text.encode("utf-16-le"),
@@ -22,9 +17,7 @@ SAVED: Final[dict[str, Callable[[str], bytes]]] = {
 
 
 @pytest.mark.parametrize("saved", SAVED.values(), ids=SAVED.keys())
-def test_settings_plans_and_scenarios_are_read_as_editors_save_them(
-    tmp_path: Path, saved: Callable[[str], bytes]
-) -> None:
+def test_settings_plans_and_scenarios_are_read_as_editors_save_them(tmp_path, saved):
     (tmp_path / SETTINGS_FILE).write_bytes(saved('zone = "north"\n'))
     assert read_settings(tmp_path).text("zone") == "north"
     assert read_plan("plan.toml", saved(EXAMPLE)).draft == read_plan("plan.toml", EXAMPLE.encode()).draft

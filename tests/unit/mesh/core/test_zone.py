@@ -1,7 +1,5 @@
 """ASCII zone names."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -23,18 +21,18 @@ READER = frozenset({Role.READER})
         ("\u00fc" * 31 + "1", "u" * 31 + "1"),
     ],
 )
-def test_plain_name_is_the_one_that_the_specification_gives(name: str, plain: str) -> None:
+def test_plain_name_is_the_one_that_the_specification_gives(name, plain):
     assert plain_zone(name) == plain
 
 
 @given(st.text(st.characters(exclude_categories=["C", "Z"]), min_size=1, max_size=ZONE_CHARS_MAX))
-def test_plain_name_is_one_that_earlier_versions_take_and_its_own_plain_name(name: str) -> None:
+def test_plain_zone_is_ascii_and_idempotent(name):
     plain = plain_zone(name)
     assert 1 <= len(plain) <= ZONE_CHARS_MAX
     assert plain.isascii() and plain.isprintable() and plain == plain.strip()
     assert plain_zone(plain) == plain
 
 
-def test_devices_of_one_zone_link_whichever_of_its_names_they_were_told() -> None:
+def test_both_spellings_of_a_zone_match():
     assert accepts_zone("S\u00fcdb\u00fchne", READER, "Sudbuhne", READER)
     assert not accepts_zone("\u821e\u53f0", READER, "\u5267\u9662", READER)

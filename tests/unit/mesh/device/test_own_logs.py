@@ -1,7 +1,5 @@
 """Signing own logs, and recovery from uncommitted entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.chain import parse_genesis
@@ -19,34 +17,34 @@ SALE = EntryDraft(Lane.MONEY, Kind.TAP, b"sale")
 
 
 class FlakyKey(FileKey):
-    """A key that is gone for as long as it is told, as one in a token may be."""
+    """A key that fails while `gone` is set, like an unplugged token."""
 
     __slots__ = ("gone",)
 
-    def __init__(self) -> None:
+    def __init__(self):
         super().__init__(bytes(BAR.log_key))
         self.gone = False
 
-    def sign(self, message: bytes) -> bytes:
+    def sign(self, message):
         if self.gone:
             raise LocalError("the token is gone")
         return super().sign(message)
 
 
-def opened(key: FileKey | None = None) -> OpenLogs:
+def opened(key=None):
     return OpenLogs(BAR.certificate.der, LogSigner(key or FlakyKey()), [])
 
 
-def test_one_commit_has_a_batch_for_each_lane_and_what_follows_continues_it() -> None:
+def test_commit_has_one_batch_per_lane():
     logs = opened()
-    runs = logs.sign([SALE, EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, b"proof"), SALE], NOW_MS, bytes)
-    assert {lane: run.last_seq for lane, run in runs.items()} == {Lane.MONEY: 2, Lane.CONTROL: 1}
-    logs.committed(runs)
+    batches = logs.sign([SALE, EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, b"proof"), SALE], NOW_MS, bytes)
+    assert {lane: batch.last_seq for lane, batch in batches.items()} == {Lane.MONEY: 2, Lane.CONTROL: 1}
+    logs.committed(batches)
     (following,) = logs.sign([SALE], NOW_MS, bytes).values()
-    assert (following.first_seq, following.prev) == (3, runs[Lane.MONEY].tip_id)
+    assert (following.first_seq, following.prev) == (3, batches[Lane.MONEY].tip_id)
 
 
-def test_what_was_signed_and_never_stored_ends_its_log_and_the_next_one_names_it() -> None:
+def test_uncommitted_entry_forces_a_new_log():
     logs = opened()
     stored = logs.sign([SALE], NOW_MS, bytes)
     logs.committed(stored)
@@ -59,7 +57,7 @@ def test_what_was_signed_and_never_stored_ends_its_log_and_the_next_one_names_it
     ]
 
 
-def test_device_whose_key_was_away_for_a_moment_goes_on_in_a_new_log() -> None:
+def test_key_failure_forces_a_new_log():
     key = FlakyKey()
     logs = opened(key)
     logs.committed(logs.sign([SALE], NOW_MS, bytes))
@@ -72,9 +70,9 @@ def test_device_whose_key_was_away_for_a_moment_goes_on_in_a_new_log() -> None:
     assert following.first_seq == 0
 
 
-def test_lane_that_is_only_to_be_opened_is_opened_once() -> None:
+def test_opening_a_lane_is_idempotent():
     logs, opening = opened(), EntryDraft(Lane.MONEY, Kind.GENESIS, b"")
-    runs = logs.sign([opening], NOW_MS, bytes)
-    assert runs[Lane.MONEY].last_seq == 0
-    logs.committed(runs)
+    batches = logs.sign([opening], NOW_MS, bytes)
+    assert batches[Lane.MONEY].last_seq == 0
+    logs.committed(batches)
     assert logs.sign([opening], NOW_MS, bytes) == {}

@@ -1,29 +1,24 @@
 """Building and caching double-spend proofs."""
 
-from __future__ import annotations
-
-from typing import Final
-
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.kinds import Role
-from mesh.device.proofs import DoubleSpendProofs, SignedTap, find_signed_tap
+from mesh.device.proofs import DoubleSpendProofs, find_signed_tap
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.replication.events import SignatureFailed
-from mesh.views.wristbands.view import Conflict, TapRef, WristbandsView
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.pieces import genesis_of
 
-VENUE: Final = Venue("Proofs")
-BAND: Final = Wristband(VENUE, 1)
+VENUE = Venue("Proofs")
+BAND = Wristband(VENUE, 1)
 BAND.issue(LogWriter(VENUE.device("till", Role.TILL)), 5000)
-LOGS: Final = [LogWriter(VENUE.device(f"bar {number}", Role.READER)) for number in range(DOUBLE_SPEND_TAPS_MAX + 1)]
+LOGS = [LogWriter(VENUE.device(f"bar {number}", Role.READER)) for number in range(DOUBLE_SPEND_TAPS_MAX + 1)]
 for _number, _log in enumerate(LOGS):
     BAND.clone().sell(_log, 100 + _number)
 
 
-def conflict_of(logs: list[LogWriter]) -> Conflict:
-    """What the view says of a wristband that was sold to once in each of these logs, from one record."""
+def conflict_of(logs):
     cards = WristbandsView()
     for log in logs:
         cards.open_log(log.log_id, genesis_of(log))
@@ -32,8 +27,8 @@ def conflict_of(logs: list[LogWriter]) -> Conflict:
     return conflict
 
 
-def read(taps: list[TapRef], *forged: TapRef) -> dict[TapRef, SignedTap]:
-    """The taps as the logs have them; nobody signed those that are `forged`."""
+def read(taps, *forged):
+    """Read taps from their logs, zeroing the signatures of the `forged` ones."""
     found = {}
     for tap in taps:
         log = next(log for log in LOGS if log.log_id == tap.log_id)
@@ -43,29 +38,29 @@ def read(taps: list[TapRef], *forged: TapRef) -> dict[TapRef, SignedTap]:
     return found
 
 
-def test_taps_of_a_stored_proof_are_not_read_again() -> None:
+def test_taps_of_a_stored_proof_are_not_read_again():
     proofs, conflict = DoubleSpendProofs(VENUE.root), conflict_of(LOGS[:2])
-    case, forged = proofs.prove(conflict, read(proofs.to_read([conflict])))
-    assert case is not None and forged == []
-    ((_, new),) = proofs.unstored([case, case]).items()
+    proof, forged = proofs.prove(conflict, read(proofs.to_read([conflict])))
+    assert proof is not None and forged == []
+    ((_, new),) = proofs.unstored([proof, proof]).items()
     proofs.remember(new)
-    assert proofs.unstored([case]) == {}
-    assert proofs.prove(conflict, {}) == (case, [])
+    assert proofs.unstored([proof]) == {}
+    assert proofs.prove(conflict, {}) == (proof, [])
     assert {tap.log_id for tap in proofs.to_read([conflict_of(LOGS[:3])])} == {LOGS[2].log_id}
 
 
-def test_oversized_conflict_is_proven_by_a_subset() -> None:
+def test_oversized_conflict_is_proven_by_a_subset():
     proofs, conflict = DoubleSpendProofs(VENUE.root), conflict_of(LOGS)
     taps = proofs.to_read([conflict])
     assert len(taps) == DOUBLE_SPEND_TAPS_MAX < len(conflict.taps)
-    case, _ = proofs.prove(conflict, read(taps))
-    assert case is not None
+    proof, _ = proofs.prove(conflict, read(taps))
+    assert proof is not None
 
 
-def test_forged_tap_is_reported_and_the_rest_are_used() -> None:
+def test_forged_tap_is_reported_and_the_rest_are_used():
     proofs, three, two = DoubleSpendProofs(VENUE.root), conflict_of(LOGS[:3]), conflict_of(LOGS[:2])
     first = three.taps[0]
-    case, forged = proofs.prove(three, read(list(three.taps), first))
-    assert case is not None and len(case.taps) == 2
+    proof, forged = proofs.prove(three, read(list(three.taps), first))
+    assert proof is not None and len(proof.taps) == 2
     assert forged == [SignatureFailed(first.log_id, first.seq)]
     assert proofs.prove(two, read(list(two.taps), two.taps[0]))[0] is None

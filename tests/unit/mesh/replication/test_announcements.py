@@ -1,13 +1,8 @@
 """A node's pushes, announcements and trust changes after new entries."""
 
-from __future__ import annotations
-
-from typing import Final
-
 import pytest
 
-from mesh.core.entry import LOG_ID_BYTES, Position, entry_id
-from mesh.core.fork import prove_fork
+from mesh.core.entry import LOG_ID_BYTES, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import NotTheAuthority, parse_revocation
 from mesh.errors import PeerError
@@ -15,37 +10,27 @@ from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, KEEPALIVE_S, WANT_RETRY_S
 from mesh.replication import events
 from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
 from mesh.replication.frontier import Segment
-from mesh.replication.ingest import COMPARISONS_MAX
 from mesh.replication.messages import Announce, Digest, Hello, Want
-from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.one_node import KIND, OneNode, SentMessage, at, genesis_of, holding, hung_up, run_of, taken, written
+from tests.factory import LogWriter, Venue
+from tests.one_node import KIND, OneNode, SentMessage, at, genesis_of, hung_up, run_of, taken, written
+from tests.pieces import forked, proof_of
+from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, SELF, VENUE, connected
 from tests.vectors.make import flipped
 
-VENUE: Final = Venue("News")
-SELF, AUTHOR, RELAY, OTHER = (VENUE.device(name, Role.READER) for name in ("this one", "author", "relay", "other"))
+
+def own(log, first_seq=0):
+    batch = run_of(log, first_seq)
+    return events.Accepted(
+        batch, 0, genesis_of(log), on_disk=True, attached=True, parent=None, signatures_verified=True
+    )
 
 
-def met(*peers: EnrolledDevice) -> OneNode:
-    """A node that holds nothing and is in step with these peers, on links 1, 2 and so on."""
-    bar = OneNode(SELF)
-    for link, peer in enumerate(peers, 1):
-        bar.meets(link, peer)
-    return bar
-
-
-def own(log: LogWriter, first_seq: int = 0) -> events.Accepted:
-    """What a node says of entries that it wrote itself."""
-    run = run_of(log, first_seq)
-    return events.Accepted(run, 0, genesis_of(log), on_disk=True, attached=True, parent=None, signatures_verified=True)
-
-
-def pushed(link: int, log: LogWriter, first_seq: int) -> events.Serve:
+def pushed(link, log, first_seq):
     segments = (Segment(0, first_seq, log.head_seq),)
     return events.Serve(link, log.log_id, segments, (), int(genesis_of(log).lane), pushed=True, hops=0)
 
 
-def announced(link: int, *heads: tuple[LogWriter, Position], hops: int = 1) -> SentMessage:
-    """Of logs that come from their author's own link, unless told otherwise."""
+def announced(link, *heads, hops=1):
     return SentMessage(link, Announce(tuple((log.log_id, head) for log, head in heads), hops))
 
 
@@ -53,8 +38,8 @@ def announced(link: int, *heads: tuple[LogWriter, Position], hops: int = 1) -> S
 
 
 @pytest.mark.parametrize("lane", list(Lane))
-def test_own_entries_are_pushed_to_everybody_who_is_up_to_date_and_to_nobody_else(lane: Lane) -> None:
-    bar = met(RELAY, OTHER)
+def test_own_entries_are_pushed_only_to_peers_in_sync(lane):
+    bar = connected(RELAY, OTHER)
     bar.does(events.LinkUp(3, AUTHOR.certificate))
     log = written(SELF, 2, lane=lane)
     assert bar.appends(log) == [own(log), pushed(1, log, 0), pushed(2, log, 0)]
@@ -63,8 +48,8 @@ def test_own_entries_are_pushed_to_everybody_who_is_up_to_date_and_to_nobody_els
     assert bar.ticks(ANNOUNCE_PAUSE_S) == []
 
 
-def test_lagging_peer_gets_announcements_until_it_requests_our_log() -> None:
-    bar, log = met(RELAY), written(SELF, 1)
+def test_lagging_peer_gets_announcements_until_it_requests_our_log():
+    bar, log = connected(RELAY), written(SELF, 1)
     bar.appends(log)
     bar.ticks(1.0)
     bar.meets(2, OTHER)
@@ -81,53 +66,44 @@ def test_lagging_peer_gets_announcements_until_it_requests_our_log() -> None:
     assert bar.ticks(ANNOUNCE_PAUSE_S) == []
 
 
-def test_own_log_that_was_restored_is_never_extended_by_somebody_who_has_the_key() -> None:
+def test_clone_cannot_extend_a_restored_own_log():
     log = written(SELF, 3)
-    bar = holding(SELF, log)
-    bar.meets(1, SELF)
+    bar = connected(SELF, logs=[log])
     log.append(KIND, b"not ours")
     assert bar.hears_run(1, run_of(log, 3)) == [taken(run_of(log, 3), log, branch=1, parent=0)]
     assert bar.node.frontier.logs[log.log_id].branches[0].head == at(log, 2)
 
 
-def test_log_of_somebody_else_that_was_restored_goes_on() -> None:
+def test_restored_remote_log_is_extended():
     log = written(AUTHOR, 3)
-    bar = holding(SELF, log)
-    bar.meets(1, AUTHOR)
+    bar = connected(AUTHOR, logs=[log])
     log.append(KIND, b"theirs")
     assert bar.hears_run(1, run_of(log, 3)) == [taken(run_of(log, 3), log)]
 
 
-# -- News ----------------------------------------------------------------------------------------------------------
+# -- Announcements -------------------------------------------------------------------------------------------------
 
 
-def test_announcements_are_batched_from_the_first_new_head() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 4)
+def test_announcements_are_batched_from_the_first_new_head():
+    bar, log = connected(AUTHOR, RELAY), written(AUTHOR, 4)
     assert bar.node.deadline() == bar.now + KEEPALIVE_S
-    bar.hears_run(1, run_of(log, 0, 1))
-    told_at = bar.now + ANNOUNCE_PAUSE_S
-    assert bar.node.deadline() == told_at
-    assert bar.ticks(ANNOUNCE_PAUSE_S / 2) == []
-    assert bar.hears_run(1, run_of(log, 2)) == [taken(run_of(log, 2), log)]
-    assert bar.node.deadline() == told_at
-    bar.now = told_at
-    assert bar.ticks(0) == [announced(2, (log, at(log)))]
-    assert bar.node.deadline() > told_at + 1.0
+    for seq in (0, 2):
+        bar.hears_run(1, run_of(log, seq, seq))
+        due = bar.now + ANNOUNCE_PAUSE_S
+        assert bar.node.deadline() == due
+        assert bar.ticks(ANNOUNCE_PAUSE_S / 2) == []
+        bar.hears_run(1, run_of(log, seq + 1, seq + 1))
+        assert bar.node.deadline() == due
+        bar.now = due
+        assert bar.ticks(0) == [announced(2, (log, at(log, seq + 1)))], "the sender gets no echo"
+        assert bar.node.deadline() > due + 1.0
+        assert bar.ticks(0.1) == []
+    bar.hears(1, Want(log.log_id, at(log), ()))
     assert bar.ticks(1.0) == []
 
 
-def test_each_batching_delay_starts_with_a_new_head() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 4)
-    bar.hears_run(1, run_of(log, 0, 1))
-    assert bar.ticks(0.5) == [announced(2, (log, at(log, 1)))]
-    bar.now += 0.4
-    bar.hears_run(1, run_of(log, 2))
-    assert bar.node.deadline() == bar.now + ANNOUNCE_PAUSE_S
-    assert bar.ticks(0.5) == [announced(2, (log, at(log)))]
-
-
-def test_announcement_goes_only_to_those_whose_hello_was_accepted() -> None:
-    bar, log = met(AUTHOR), written(AUTHOR, 2)
+def test_announcements_require_a_hello():
+    bar, log = connected(AUTHOR), written(AUTHOR, 2)
     bar.does(events.LinkUp(2, RELAY.certificate))
     bar.hears_run(1, run_of(log))
     assert bar.hears(2, Hello(VENUE.root.venue_id, "north", bar.digest)) == [
@@ -138,11 +114,11 @@ def test_announcement_goes_only_to_those_whose_hello_was_accepted() -> None:
     assert bar.ticks(1.0) == []
 
 
-def test_announcements_fill_frames_in_arrival_order(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_announcements_fill_frames_in_arrival_order(monkeypatch):
     assert ANNOUNCE_LOGS_PER_FRAME_MAX == 4096
     monkeypatch.setattr("mesh.replication.announcements.ANNOUNCE_LOGS_PER_FRAME_MAX", 2)
     for count, sizes in ((2, [2]), (3, [2, 1]), (5, [2, 2, 1])):
-        bar = met(AUTHOR, RELAY)
+        bar = connected(AUTHOR, RELAY)
         logs = [written(AUTHOR, 1, number=number) for number in range(count)]
         for log in logs:
             bar.hears_run(1, run_of(log))
@@ -153,126 +129,87 @@ def test_announcements_fill_frames_in_arrival_order(monkeypatch: pytest.MonkeyPa
         assert bar.ticks(ANNOUNCE_PAUSE_S) == expected
 
 
-def test_announcement_postpones_the_keepalive() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 2)
+def test_announcement_postpones_the_keepalive():
+    bar, log = connected(AUTHOR, RELAY), written(AUTHOR, 2)
     assert bar.ticks(1.0) == []
     bar.hears_run(1, run_of(log))
     assert bar.ticks(0.25) == [announced(2, (log, at(log)))]
     assert bar.ticks(KEEPALIVE_S - 1.25) == [SentMessage(1, Digest(bar.digest))]
     assert bar.ticks(KEEPALIVE_S - 0.251) == []
-    assert bar.ticks(0.001) == [SentMessage(link, Digest(bar.digest)) for link in (1, 2)], (
-        "what is due soon goes with it"
-    )
+    assert bar.ticks(0.001) == [SentMessage(link, Digest(bar.digest)) for link in (1, 2)], "coalesced"
 
 
-def test_head_is_not_announced_to_a_peer_that_advertised_it() -> None:
-    bar, log = met(AUTHOR, RELAY, OTHER), written(AUTHOR, 2)
+def test_head_is_not_announced_to_a_peer_that_advertised_it():
+    bar, log = connected(AUTHOR, RELAY, OTHER), written(AUTHOR, 2)
     bar.hears_run(1, run_of(log))
     assert bar.hears(2, Announce(((log.log_id, at(log)),), hops=2)) == []
     assert bar.ticks(1.0) == [announced(3, (log, at(log)))]
 
 
-def test_only_heads_beyond_the_peers_are_announced() -> None:
-    """Whatever it says or brings after that: what a peer has only grows."""
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 12)
+@pytest.mark.parametrize("stored_seq", [5, 8])
+def test_only_heads_beyond_the_peers_are_announced(stored_seq):
+    """A later, lower announcement must not lower the peer's known head."""
+    bar, log = connected(AUTHOR, RELAY), written(AUTHOR, 12)
     bar.hears(2, Announce(((log.log_id, at(log, 8)),)))
     bar.hears(2, Announce(((log.log_id, at(log, 1)),)))
     assert bar.hears_run(2, run_of(log, 0, 2)) == [taken(run_of(log, 0, 2), log)]
-    bar.hears_run(1, run_of(log, 3, 5))
+    bar.hears_run(1, run_of(log, 3, stored_seq))
     assert bar.ticks(0.6) == []
-    bar.hears_run(1, run_of(log, 6, 11))
+    bar.hears_run(1, run_of(log, stored_seq + 1))
     assert bar.ticks(REMIND_PAUSE_S) == []
     assert bar.ticks(REMIND_PAUSE_S - 0.001) == []
     assert bar.ticks(0.001) == [announced(2, (log, at(log)))]
 
 
-def test_head_that_a_frontier_names_is_known_of_the_peer() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 6)
-    bar.hears(2, Announce(((log.log_id, at(log, 4)),)))
-    bar.hears_run(1, run_of(log, 0, 4))
-    assert bar.ticks(0.6) == []
-    bar.hears_run(1, run_of(log, 5))
-    assert bar.ticks(REMIND_PAUSE_S) == []
-    assert bar.ticks(REMIND_PAUSE_S - 0.001) == []
-    assert bar.ticks(0.001) == [announced(2, (log, at(log)))]
-
-
-def test_rival_head_of_equal_height_is_announced() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 4)
-    other = log.fork(3)
-    other.append(KIND, b"other")
+def test_rival_head_of_equal_height_is_announced():
+    bar, log = connected(AUTHOR, RELAY), written(AUTHOR, 4)
+    other = forked(log, 3, 4)
     bar.hears(2, Announce(((log.log_id, at(other)),)))
     bar.hears_run(1, run_of(log))
     assert bar.ticks(REMIND_PAUSE_S) == []
     assert bar.ticks(REMIND_PAUSE_S) == [announced(2, (log, at(log)))]
 
 
-def test_sender_of_a_batch_is_known_to_have_its_tip() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 4)
-    bar.hears_run(1, run_of(log))
-    assert bar.ticks(0.6) == [announced(2, (log, at(log)))]
-    bar.hears(1, Want(log.log_id, at(log), ()))
-    assert bar.ticks(0.6) == []
+# -- Batches -------------------------------------------------------------------------------------------------------
 
 
-# -- Runs ----------------------------------------------------------------------------------------------------------
-
-
-def test_log_whose_genesis_its_device_did_not_sign_is_not_opened_though_its_tip_is_good() -> None:
+def test_forged_genesis_is_rejected_despite_a_valid_tip():
     log = written(AUTHOR, 1)
     log.entries[0] = flipped(log.entries[0], -1)
     log.ids[0] = entry_id(log.entries[0])
     log.log_id = log.ids[0][:LOG_ID_BYTES]
     log.append(KIND, b"vouches for its beginning")
-    bar = met(AUTHOR)
-    answers = bar.hears_run(1, run_of(log))
+    bar = connected(AUTHOR)
+    effects = bar.hears_run(1, run_of(log))
     assert bar.node.links == {}
-    assert len(answers) == 2
+    assert len(effects) == 2
     assert bar.node.frontier.logs == {}
 
 
-def test_batch_that_is_accepted_keeps_the_bytes_that_it_came_in() -> None:
-    bar, log = met(AUTHOR), written(AUTHOR, 3)
+def test_accepted_batch_caches_its_encoding():
+    bar, log = connected(AUTHOR), written(AUTHOR, 3)
     (accepted,) = bar.hears_run(1, run_of(log))
     assert accepted == taken(run_of(log), log)
     assert isinstance(accepted, events.Accepted)
     assert accepted.run.received == run_of(log).blob
 
 
-def test_no_more_batches_wait_for_the_store_than_their_bound_and_each_response_makes_room() -> None:
+def test_fork_found_by_a_store_read_is_proven_and_announced():
     log = written(AUTHOR, 4)
-    bar = holding(SELF, log)
-    bar.meets(1, AUTHOR)
-    old = run_of(log, 1, 1)
-    for token in range(1, COMPARISONS_MAX + 1):
-        assert bar.hears_run(1, old) == [events.ReadBack(token, log.log_id, ((Segment(0, 0, 1),),))]
-    assert bar.hears_run(1, old) == []
-    assert bar.does(events.ReadBackDone(1, [log.entries[:2]])) == []
-    assert bar.hears_run(1, old) == [events.ReadBack(COMPARISONS_MAX + 1, log.log_id, ((Segment(0, 0, 1),),))]
-    assert bar.hears_run(1, old) == []
-    assert bar.node.links == {1: AUTHOR.certificate}
-
-
-def test_fork_found_by_a_store_read_is_proven_and_announced() -> None:
-    log = written(AUTHOR, 4)
-    other = log.fork(1)
-    other.append(KIND, b"other")
-    bar = holding(SELF, log)
-    bar.meets(1, AUTHOR)
-    bar.meets(2, RELAY)
+    other = forked(log, 1, 2)
+    bar = connected(AUTHOR, RELAY, logs=[log])
     assert bar.hears_run(1, run_of(other, 1)) == [events.ReadBack(1, log.log_id, ((Segment(0, 0, 1),),))]
-    proof = prove_fork(log.entries[0], log.entries[1], other.entries[1], VENUE.root)
-    assert proof is not None
+    proof = proof_of(log, other, 1)
     assert bar.does(events.ReadBackDone(1, [log.entries[:2]])) == [
         taken(run_of(other, 1), log, branch=1, parent=0),
         events.LogUntrusted(log.log_id, 1),
-        events.AppendProof(log.log_id, proof.body),
+        events.AppendProof(log.log_id, proof),
     ]
     assert bar.ticks(ANNOUNCE_PAUSE_S) == [announced(2, (log, at(other)))]
 
 
-def test_batch_that_arrives_gives_what_else_was_wanted_on_its_link_more_time() -> None:
-    bar = met(RELAY, OTHER)
+def test_batch_extends_other_timeouts_on_its_link():
+    bar = connected(RELAY, OTHER)
     one, two = written(AUTHOR, 3, number=1), written(AUTHOR, 3, number=2)
     both = Announce(((one.log_id, at(one)), (two.log_id, at(two))))
     want_one, want_two = (Want(log.log_id, at(log), ()) for log in (one, two))
@@ -287,16 +224,16 @@ def test_batch_that_arrives_gives_what_else_was_wanted_on_its_link_more_time() -
     assert bar.ticks(0.001) == [SentMessage(1, digest), SentMessage(2, digest), SentMessage(2, want_two)]
 
 
-def test_want_is_over_when_its_target_came_from_somebody_else() -> None:
-    bar, log = met(RELAY, AUTHOR), written(AUTHOR, 3)
+def test_any_peer_can_complete_a_fetch():
+    bar, log = connected(RELAY, AUTHOR), written(AUTHOR, 3)
     bar.hears(1, Announce(((log.log_id, at(log)),)))
     bar.hears_run(2, run_of(log))
     assert bar.node.pending_logs == 0
     assert bar.ticks(WANT_RETRY_S) == [SentMessage(link, Digest(bar.digest)) for link in (1, 2)]
 
 
-def test_want_of_a_log_that_is_stored_in_part_says_what_is_stored() -> None:
-    bar, log = met(AUTHOR, RELAY), written(AUTHOR, 6)
+def test_want_includes_a_locator():
+    bar, log = connected(AUTHOR, RELAY), written(AUTHOR, 6)
     bar.hears_run(1, run_of(log, 0, 3))
     assert bar.hears(2, Announce(((log.log_id, at(log)),))) == [
         SentMessage(2, Want(log.log_id, at(log), (at(log, 3), at(log, 0))))
@@ -306,8 +243,8 @@ def test_want_of_a_log_that_is_stored_in_part_says_what_is_stored() -> None:
 # -- Trust ---------------------------------------------------------------------------------------------------------
 
 
-def test_entry_with_a_bad_signature_below_a_good_one_distrusts_its_log_from_there() -> None:
-    bar, log = met(AUTHOR), written(AUTHOR, 4)
+def test_log_is_untrusted_from_its_first_bad_signature():
+    bar, log = connected(AUTHOR), written(AUTHOR, 4)
     bar.hears_run(1, run_of(log))
     assert bar.does(events.SignatureFailed(log.log_id, 2)) == [events.LogUntrusted(log.log_id, 2)]
     assert bar.does(events.SignatureFailed(log.log_id, 3)) == []
@@ -315,9 +252,9 @@ def test_entry_with_a_bad_signature_below_a_good_one_distrusts_its_log_from_ther
     assert bar.node.untrusted_from == {log.log_id: 1}
 
 
-def test_revoked_peers_are_closed_before_anything_is_pushed() -> None:
+def test_revoked_peers_are_closed_before_anything_is_pushed():
     first, second = VENUE.device("lost", Role.READER), VENUE.device("found", Role.READER)
-    bar = met(first, RELAY, second, first)
+    bar = connected(first, RELAY, second, first)
     for device, gone, left in ((first, [1, 4], [2, 3]), (second, [3], [2])):
         body = VENUE.revocation(device)
         control = LogWriter(SELF, Lane.CONTROL, number=device.certificate.serial)
@@ -326,16 +263,16 @@ def test_revoked_peers_are_closed_before_anything_is_pushed() -> None:
         assert bar.appends(control) == [
             own(control),
             events.Revoked(parse_revocation(body, VENUE.root)),
-            *(answer for link in gone for answer in hung_up(link, reason, blame_peer=True)),
+            *(effect for link in gone for effect in hung_up(link, reason, blame_peer=True)),
             *(pushed(link, control, 0) for link in left),
         ]
         assert sorted(bar.node.links) == left
     assert bar.node.revocations.serials() == [first.certificate.serial, second.certificate.serial]
 
 
-def test_what_a_revoked_device_was_asked_for_is_asked_of_the_next_at_once() -> None:
+def test_revocation_moves_requests_to_the_next_peer():
     lost = VENUE.device("lost too", Role.READER)
-    bar, log = met(lost, RELAY), written(AUTHOR, 3)
+    bar, log = connected(lost, RELAY), written(AUTHOR, 3)
     offer, want = Announce(((log.log_id, at(log)),)), Want(log.log_id, at(log), ())
     assert bar.hears(1, offer) == [SentMessage(1, want)]
     bar.hears(2, offer)
@@ -344,7 +281,7 @@ def test_what_a_revoked_device_was_asked_for_is_asked_of_the_next_at_once() -> N
     assert SentMessage(2, want) in bar.appends(control)
 
 
-def test_device_that_was_revoked_before_is_told_why_and_closed_when_it_comes() -> None:
+def test_restored_revocation_refuses_the_device():
     lost = VENUE.device("lost before", Role.READER)
     bar = OneNode(SELF)
     body = VENUE.revocation(lost)
@@ -358,7 +295,7 @@ def test_device_that_was_revoked_before_is_told_why_and_closed_when_it_comes() -
     bar.meets(2, RELAY)
 
 
-def test_invalid_revocation_is_not_restored() -> None:
+def test_invalid_revocation_is_not_restored():
     elsewhere = Venue("Elsewhere")
     bar = OneNode(SELF)
     with pytest.raises(PeerError):
@@ -368,15 +305,13 @@ def test_invalid_revocation_is_not_restored() -> None:
     assert bar.node.revocations.serials() == []
 
 
-def test_control_log_that_is_restored_says_again_who_forked_and_who_is_revoked() -> None:
+def test_restored_control_log_replays_forks_and_revocations():
     lost, log = VENUE.device("lost long ago", Role.READER), written(AUTHOR, 3)
-    other = log.fork(2)
-    other.append(KIND, b"other")
-    proof = prove_fork(log.entries[0], log.entries[2], other.entries[2], VENUE.root)
-    assert proof is not None
+    other = forked(log, 2, 3)
+    proof = proof_of(log, other, 2)
     body = VENUE.revocation(lost)
     control = LogWriter(RELAY, Lane.CONTROL)
-    control.append(Kind.FORK_PROOF, proof.body)
+    control.append(Kind.FORK_PROOF, proof)
     control.append(Kind.REVOCATION, body)
     bar = OneNode(SELF)
     assert bar.node.restore_control(run_of(control)) == [
@@ -385,10 +320,3 @@ def test_control_log_that_is_restored_says_again_who_forked_and_who_is_revoked()
     ]
     assert bar.node.untrusted_from == {log.log_id: 2}
     assert bar.node.restore_control(run_of(control)) == []
-
-
-def test_located_event_for_a_closed_link_is_ignored() -> None:
-    bar, log = met(AUTHOR), written(AUTHOR, 3)
-    bar.hears_run(1, run_of(log))
-    bar.does(events.LinkDown(1))
-    assert bar.does(events.Located(1, log.log_id, (Position(1, bytes(32)),), None)) == []

@@ -1,10 +1,5 @@
 """Sending and tracking durability acknowledgements."""
 
-from __future__ import annotations
-
-from collections.abc import Sequence
-from typing import Final
-
 import pytest
 
 from mesh.core.kinds import Role
@@ -12,40 +7,35 @@ from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.events import LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
 from mesh.replication.messages import DurableAck, Hello
-from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.one_node import DecodedEffect, OneNode, SentMessage, holding, run_of, written
+from tests.one_node import SentMessage, holding, run_of, written
+from tests.unit.mesh.replication.helpers import BAR, COURIER, TILL, VENUE
 
-VENUE: Final = Venue()
-BAR: Final = VENUE.device("bar", Role.READER)
-TILL: Final = VENUE.device("till", Role.TILL)
-COURIER: Final = VENUE.device("courier", Role.COURIER)
-LOG: Final = written(BAR, 10)
-EARLIER: Final = written(BAR, 4, number=1)
-OTHER: Final = written(TILL, 5)
+LOG = written(BAR, 10)
+EARLIER = written(BAR, 4, number=1)
+OTHER = written(TILL, 5)
 
 
-def kept(answers: Sequence[DecodedEffect]) -> list[DecodedEffect]:
-    """What was said about copies."""
-    return [answer for answer in answers if isinstance(answer, SentMessage) and isinstance(answer.message, DurableAck)]
+def acks(effects):
+    return [effect for effect in effects if isinstance(effect, SentMessage) and isinstance(effect.message, DurableAck)]
 
 
-def own_log(node: OneNode, log: LogWriter = LOG) -> OwnLogReplicas:
+def own_log(node, log=LOG):
     (found,) = [own for own in node.node.status(node.now).own_logs if own.log_id == log.log_id]
     return found
 
 
-# -- The holder ----------------------------------------------------------------------------------------------------
+# -- The replica ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.proves("B4")
-def test_only_the_author_gets_an_ack_after_fsync() -> None:
+def test_only_the_author_gets_an_ack_after_fsync():
     holder = holding(COURIER, LOG, OTHER)
     holder.meets(1, BAR)
     holder.meets(2, VENUE.device("bystander", Role.READER))
     assert holder.does(Stored(((LOG.log_id, 7), (OTHER.log_id, 4)))) == [SentMessage(1, DurableAck(((LOG.log_id, 7),)))]
 
 
-def test_ack_is_repeated_only_when_the_log_grew() -> None:
+def test_ack_is_repeated_only_when_the_log_grew():
     holder = holding(COURIER, LOG)
     holder.meets(1, BAR)
     holder.does(Stored(((LOG.log_id, 7),)))
@@ -54,52 +44,51 @@ def test_ack_is_repeated_only_when_the_log_grew() -> None:
     assert holder.does(Stored(((LOG.log_id, 9),))) == [SentMessage(1, DurableAck(((LOG.log_id, 9),)))]
 
 
-def test_author_is_acknowledged_again_on_connect() -> None:
+def test_author_is_acknowledged_again_on_connect():
     holder = holding(COURIER, LOG, EARLIER, OTHER)
     holder.does(Stored(((LOG.log_id, 9), (EARLIER.log_id, 3), (OTHER.log_id, 4))))
-    said = kept(_greeting(holder, 1, BAR))
-    assert said == [SentMessage(1, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
+    ack = acks(handshake(holder, 1, BAR))
+    assert ack == [SentMessage(1, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
     holder.does(LinkDown(1))
-    assert kept(_greeting(holder, 2, BAR)) == [SentMessage(2, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
+    assert acks(handshake(holder, 2, BAR)) == [SentMessage(2, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
 
 
-def _greeting(holder: OneNode, link: int, peer: EnrolledDevice, digest: bytes = bytes(32)) -> list[DecodedEffect]:
-    """A peer comes that holds something else, unless told otherwise."""
+def handshake(holder, link, peer, digest=bytes(32)):
     holder.does(LinkUp(link, peer.certificate))
     return holder.hears(link, Hello(VENUE.root.venue_id, "north", digest))
 
 
-def test_equal_hellos_need_only_an_empty_ack() -> None:
+def test_equal_hellos_need_only_an_empty_ack():
     holder = holding(COURIER, LOG, EARLIER)
     holder.does(Stored(((LOG.log_id, 9), (EARLIER.log_id, 3))))
-    assert kept(_greeting(holder, 1, BAR, holder.digest)) == [SentMessage(1, DurableAck(()))]
+    assert acks(handshake(holder, 1, BAR, holder.digest)) == [SentMessage(1, DurableAck(()))]
 
 
-def test_ack_is_explicit_while_some_entries_are_not_durable() -> None:
+def test_ack_is_explicit_while_some_entries_are_not_durable():
     holder = holding(COURIER, LOG, EARLIER)
     holder.does(Stored(((LOG.log_id, 8), (EARLIER.log_id, 3))))
-    said = DurableAck(((LOG.log_id, 8), (EARLIER.log_id, 3)))
-    assert kept(_greeting(holder, 1, BAR, holder.digest)) == [SentMessage(1, said)]
+    ack = DurableAck(((LOG.log_id, 8), (EARLIER.log_id, 3)))
+    assert acks(handshake(holder, 1, BAR, holder.digest)) == [SentMessage(1, ack)]
     unheard = holding(COURIER, LOG, EARLIER)
     unheard.does(Stored(((LOG.log_id, 9),)))
-    assert kept(_greeting(unheard, 1, BAR, unheard.digest)) == [SentMessage(1, DurableAck(((LOG.log_id, 9),)))]
+    assert acks(handshake(unheard, 1, BAR, unheard.digest)) == [SentMessage(1, DurableAck(((LOG.log_id, 9),)))]
 
 
-def test_forked_log_is_not_acknowledged() -> None:
+def test_forked_log_is_not_acknowledged():
     fork = LOG.fork(5)
     fork.append(99, b"other")
     holder = holding(COURIER, LOG)
     holder.meets(1, BAR)
-    (token,) = [answer.token for answer in holder.hears_run(1, run_of(fork, 5)) if isinstance(answer, ReadBack)]
+    (token,) = [effect.token for effect in holder.hears_run(1, run_of(fork, 5)) if isinstance(effect, ReadBack)]
     holder.does(ReadBackDone(token, [LOG.entries[4:10]]))
     assert holder.node.untrusted_from == {LOG.log_id: 5}
-    assert kept(holder.does(Stored(((LOG.log_id, 9),)))) == []
+    assert acks(holder.does(Stored(((LOG.log_id, 9),)))) == []
 
 
 # -- The author ----------------------------------------------------------------------------------------------------
 
 
-def author() -> OneNode:
+def author():
     node = holding(BAR, LOG, EARLIER)
     node.meets(1, COURIER)
     node.meets(2, TILL)
@@ -107,7 +96,7 @@ def author() -> OneNode:
 
 
 @pytest.mark.proves("B4")
-def test_restart_forgets_acks() -> None:
+def test_restart_forgets_acks():
     bar = author()
     assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, -1, -1, ())
     assert bar.hears(1, DurableAck(((LOG.log_id, 6),))) == []
@@ -117,7 +106,7 @@ def test_restart_forgets_acks() -> None:
     assert own_log(bar, EARLIER).kept_by_one == 3
 
 
-def test_empty_ack_covers_only_the_entries_under_the_hello() -> None:
+def test_empty_ack_covers_only_the_entries_under_the_hello():
     bar = author()
     longer = LOG.fork()
     longer.append(99, b"")
@@ -126,34 +115,32 @@ def test_empty_ack_covers_only_the_entries_under_the_hello() -> None:
     assert (own_log(bar).head_seq, own_log(bar).kept_by_one, own_log(bar, EARLIER).kept_by_one) == (10, 9, 3)
 
 
-def test_empty_ack_is_ignored_if_the_hellos_differed() -> None:
+def test_empty_ack_is_ignored_if_the_hellos_differed():
     bar = holding(BAR, LOG)
-    _greeting(bar, 1, COURIER)
+    handshake(bar, 1, COURIER)
     bar.hears(1, DurableAck(()))
     assert own_log(bar).kept_by_one == -1
 
 
-@pytest.mark.parametrize(
-    "said", [(OTHER.log_id, 3), (bytes(16), 0), (LOG.log_id, 10), (LOG.log_id, 2**32 - 1)], ids=str
-)
-def test_ack_of_unknown_entries_is_ignored(said: tuple[bytes, int]) -> None:
+@pytest.mark.parametrize("ack", [(OTHER.log_id, 3), (bytes(16), 0), (LOG.log_id, 10), (LOG.log_id, 2**32 - 1)], ids=str)
+def test_ack_of_unknown_entries_is_ignored(ack):
     bar = author()
-    assert bar.hears(1, DurableAck((said, (LOG.log_id, 2)))) == []
+    assert bar.hears(1, DurableAck((ack, (LOG.log_id, 2)))) == []
     assert own_log(bar).kept_by_one == 2
 
 
-def test_reconnect_discards_earlier_acks() -> None:
+def test_reconnect_discards_earlier_acks():
     bar = author()
     bar.hears(1, DurableAck(((LOG.log_id, 9),)))
     bar.does(LinkDown(1))
-    assert own_log(bar).kept_by_one == 9, "the disk is there, whoever it is linked to"
+    assert own_log(bar).kept_by_one == 9, "the replica outlives the link"
     bar.meets(3, COURIER)
     assert own_log(bar).kept_by_one == -1
     bar.hears(3, DurableAck(((LOG.log_id, 4),)))
     assert own_log(bar).kept_by_one == 4
 
 
-def test_replica_on_a_revoked_device_is_not_counted() -> None:
+def test_replica_on_a_revoked_device_is_not_counted():
     bar = author()
     bar.hears(1, DurableAck(((LOG.log_id, 9),)))
     bar.hears(2, DurableAck(((LOG.log_id, 5),)))
@@ -161,14 +148,14 @@ def test_replica_on_a_revoked_device_is_not_counted() -> None:
     assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, 5, -1, (TILL.certificate,))
 
 
-def test_untrusted_entries_never_count_as_replicated() -> None:
+def test_untrusted_entries_never_count_as_replicated():
     bar = author()
     bar.hears(1, DurableAck(((LOG.log_id, 9),)))
     bar.node.untrusted_from[LOG.log_id] = 4
     assert own_log(bar).kept_by_one == 3
 
 
-def test_only_the_most_complete_replicas_are_tracked() -> None:
+def test_only_the_most_complete_replicas_are_tracked():
     bar = author()
     for number in range(TRACKED_REPLICAS_MAX + 4):
         bar.meets(10 + number, VENUE.device(f"holder {number}", Role.READER))

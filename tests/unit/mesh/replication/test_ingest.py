@@ -1,47 +1,21 @@
 """Ingesting extensions, duplicates and detached segments."""
 
-from __future__ import annotations
-
-from typing import Final
-
-from mesh.core.chain import EntryBatch
-from mesh.core.kinds import Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.events import Accepted, AppendProof, Attached, LogUntrusted, Note, ReadBack, Relabel
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import COMPARISONS_MAX
-from tests.factory import LogWriter, Venue
-from tests.pieces import FILLER, IngestDriver, at, filled, forked, genesis_of, part, proof_of
+from tests.pieces import FILLER, IngestDriver, at, filled, forked, part, proof_of
+from tests.unit.mesh.replication.helpers import BAR, FORK, GENESIS, MAIN, accepted, ingested
 
-VENUE: Final = Venue("Intake")
-BAR: Final = VENUE.device("bar", Role.READER)
-MAIN: Final = filled(BAR, 16)
-GENESIS: Final = genesis_of(MAIN)
-LOG: Final = MAIN.log_id
-FORK: Final = forked(MAIN, 5, 12)
-"""Leaves `MAIN` at seq 5 and ends at seq 11."""
+LOG = MAIN.log_id
 
 
-def accepted(run: EntryBatch, branch: int = 0, *, parent: int | None = None) -> Accepted:
-    """A run of an attached branch that somebody sent: its tip alone was verified."""
-    return Accepted(run, branch, GENESIS, on_disk=False, attached=True, parent=parent, signatures_verified=False)
+def accepted_detached(batch, branch=1):
+    """Return the effect for a detached batch, whose signatures are all verified."""
+    return Accepted(batch, branch, GENESIS, on_disk=False, attached=False, parent=None, signatures_verified=True)
 
 
-def adrift(run: EntryBatch, branch: int = 1) -> Accepted:
-    """A run of an island: nothing vouches for it yet, so each of its signatures was verified."""
-    return Accepted(run, branch, GENESIS, on_disk=False, attached=False, parent=None, signatures_verified=True)
-
-
-def begun(last_seq: int, log: LogWriter = MAIN) -> IngestDriver:
-    """A driver that took in `MAIN` from its genesis to `last_seq`, and whose neighbours heard of that."""
-    driver = IngestDriver(log)
-    driver.take(part(log, 0, last_seq))
-    driver.news()
-    return driver
-
-
-def spoiled(log: LogWriter, at_seq: int, entries: int) -> LogWriter:
-    """The log up to `at_seq`, where an entry with a bad signature stands; good ones follow."""
+def forged(log, at_seq, entries):
     other = log.fork(at_seq)
     other.append_forged(FILLER, b"spoiled")
     while len(other.entries) < entries:
@@ -49,122 +23,117 @@ def spoiled(log: LogWriter, at_seq: int, entries: int) -> LogWriter:
     return other
 
 
-# -- Runs that go on where something is held -----------------------------------------------------------------------
+# -- Extensions and duplicates -------------------------------------------------------------------------------------
 
 
-def test_first_batch_opens_a_branch_and_is_announced() -> None:
+def test_first_batch_opens_a_branch_and_is_announced():
     driver = IngestDriver(MAIN)
     assert driver.take(part(MAIN, 0, 4)) == [accepted(part(MAIN, 0, 4))]
     assert driver.news() == {LOG: at(MAIN, 4)}
 
 
-def test_batch_that_goes_on_is_accepted_without_what_is_stored_already() -> None:
-    driver = begun(4)
+def test_overlap_is_trimmed():
+    driver = ingested(4)
     assert driver.take(part(MAIN, 5, 6)) == [accepted(part(MAIN, 5, 6))]
     assert driver.take(part(MAIN, 4, 9)) == [accepted(part(MAIN, 7, 9))]
     assert driver.news() == {LOG: at(MAIN, 9)}
     assert driver.frontier.logs[LOG].heads() == [at(MAIN, 9)]
 
 
-def test_batch_that_is_stored_has_no_effect_at_all() -> None:
-    driver = begun(4)
+def test_duplicate_has_no_effect():
+    driver = ingested(4)
     assert driver.take(part(MAIN, 0, 4), part(MAIN, 3, 4)) == []
     assert driver.news() == {}
 
 
-def test_batch_that_may_be_stored_is_looked_up_and_if_it_is_nothing_follows() -> None:
-    driver = begun(9)
-    assert driver.take(part(MAIN, 3, 6)) == [ReadBack(1, LOG, ((Segment(0, 2, 6),),))]
-    assert driver.answer(1, MAIN.entries[2:7]) == []
-    assert driver.news() == {}
-
-
-def test_each_store_read_has_its_own_token() -> None:
-    driver = begun(9)
-    runs = [part(MAIN, 3, 6), part(MAIN, 0, 2), part(FORK, 5, 8)]
+def test_each_store_read_has_its_own_token():
+    driver = ingested(9)
+    batches = [part(MAIN, 3, 6), part(MAIN, 0, 2), part(FORK, 5, 8)]
     expected = [
         ReadBack(1, LOG, ((Segment(0, 2, 6),),)),
         ReadBack(2, LOG, ((Segment(0, 0, 2),),)),
         ReadBack(3, LOG, ((Segment(0, 4, 8),),)),
     ]
-    assert driver.take(*runs) == expected
+    assert driver.take(*batches) == expected
     assert driver.answer(2, MAIN.entries[0:3]) == []
     assert driver.answer(1, MAIN.entries[2:7]) == []
     assert driver.take(part(MAIN, 3, 6)) == [ReadBack(4, LOG, ((Segment(0, 2, 6),),))]
+    assert driver.news() == {}
 
 
-def test_pending_store_reads_are_bounded() -> None:
-    driver = begun(9)
+def test_pending_store_reads_are_bounded():
+    driver = ingested(9)
     asked = driver.take(*[part(MAIN, 3, 6)] * COMPARISONS_MAX)
     assert asked == [ReadBack(token, LOG, ((Segment(0, 2, 6),),)) for token in range(1, COMPARISONS_MAX + 1)]
     assert driver.take(part(MAIN, 3, 6)) == []
     driver.answer(1, MAIN.entries[2:7])
     assert driver.take(part(MAIN, 3, 6)) == [ReadBack(COMPARISONS_MAX + 1, LOG, ((Segment(0, 2, 6),),))]
+    assert driver.take(part(MAIN, 3, 6)) == []
 
 
-# -- Islands -------------------------------------------------------------------------------------------------------
+# -- Detached segments ---------------------------------------------------------------------------------------------
 
 
-def test_detached_segment_is_fully_verified_and_not_announced() -> None:
-    driver = begun(2)
-    assert driver.take(part(MAIN, 6, 7)) == [adrift(part(MAIN, 6, 7))]
-    assert driver.take(part(MAIN, 7, 9)) == [adrift(part(MAIN, 8, 9))]
-    assert driver.take(part(MAIN, 12, 12)) == [adrift(part(MAIN, 12, 12), 2)]
+def test_detached_segment_is_fully_verified_and_not_announced():
+    driver = ingested(2)
+    assert driver.take(part(MAIN, 6, 7)) == [accepted_detached(part(MAIN, 6, 7))]
+    assert driver.take(part(MAIN, 7, 9)) == [accepted_detached(part(MAIN, 8, 9))]
+    assert driver.take(part(MAIN, 12, 12)) == [accepted_detached(part(MAIN, 12, 12), 2)]
     assert driver.news() == {}
 
 
-def test_detached_segment_with_a_bad_signature_is_not_kept() -> None:
-    driver = begun(2)
+def test_detached_segment_with_a_bad_signature_is_not_kept():
+    driver = ingested(2)
     digest = driver.frontier.digest()
-    assert [type(effect) for effect in driver.take(part(spoiled(MAIN, 7, 10), 6, 9))] == [Note]
+    assert [type(effect) for effect in driver.take(part(forged(MAIN, 7, 10), 6, 9))] == [Note]
     assert driver.frontier.digest() == digest
 
 
-def test_detached_segment_is_not_continued_by_a_batch_with_a_bad_signature() -> None:
-    driver = begun(2)
+def test_detached_segment_is_not_continued_by_a_batch_with_a_bad_signature():
+    driver = ingested(2)
     driver.take(part(MAIN, 5, 6))
     digest = driver.frontier.digest()
-    assert [type(effect) for effect in driver.take(part(spoiled(MAIN, 7, 10), 7, 9))] == [Note]
+    assert [type(effect) for effect in driver.take(part(forged(MAIN, 7, 10), 7, 9))] == [Note]
     assert driver.frontier.digest() == digest
-    assert driver.take(part(MAIN, 7, 9)) == [adrift(part(MAIN, 7, 9))]
+    assert driver.take(part(MAIN, 7, 9)) == [accepted_detached(part(MAIN, 7, 9))]
 
 
-def test_bad_signature_below_a_good_tip_does_not_stop_what_follows_a_head() -> None:
-    run = part(spoiled(MAIN, 5, 8), 3, 7)
-    assert begun(2).take(run) == [accepted(run)]
+def test_attached_batch_needs_only_a_valid_tip():
+    batch = part(forged(MAIN, 5, 8), 3, 7)
+    assert ingested(2).take(batch) == [accepted(batch)]
 
 
-def test_joined_segment_has_its_tip_announced() -> None:
-    driver = begun(2)
+def test_joined_segment_has_its_tip_announced():
+    driver = ingested(2)
     driver.take(part(MAIN, 6, 7))
     assert driver.take(part(MAIN, 3, 5)) == [accepted(part(MAIN, 3, 5)), Relabel(LOG, 1, 0)]
     assert driver.news() == {LOG: at(MAIN, 7)}
     assert driver.take(part(MAIN, 8, 8)) == [accepted(part(MAIN, 8, 8))]
 
 
-def test_batch_across_a_detached_segment_goes_to_both_sides_of_its_beginning() -> None:
-    driver = begun(2)
+def test_batch_is_split_around_a_detached_segment():
+    driver = ingested(2)
     driver.take(part(MAIN, 6, 7))
-    expected = [accepted(part(MAIN, 3, 5)), adrift(part(MAIN, 8, 9)), Relabel(LOG, 1, 0)]
+    expected = [accepted(part(MAIN, 3, 5)), accepted_detached(part(MAIN, 8, 9)), Relabel(LOG, 1, 0)]
     assert driver.take(part(MAIN, 3, 9)) == expected
     assert driver.news() == {LOG: at(MAIN, 9)}
 
 
-def test_detached_segments_join_without_an_announcement() -> None:
-    driver = begun(2)
+def test_detached_segments_join_without_an_announcement():
+    driver = ingested(2)
     driver.take(part(MAIN, 5, 6), part(MAIN, 8, 9))
-    assert driver.take(part(MAIN, 7, 7)) == [adrift(part(MAIN, 7, 7)), Relabel(LOG, 2, 1)]
+    assert driver.take(part(MAIN, 7, 7)) == [accepted_detached(part(MAIN, 7, 7)), Relabel(LOG, 2, 1)]
     assert driver.news() == {}
 
 
-def test_detached_segments_left_apart_at_the_last_stop_are_joined_before_a_batch_is_placed() -> None:
-    driver = begun(4)
+def test_restored_segments_are_joined_before_placement():
+    driver = ingested(4)
     driver.frontier.add_branch(part(MAIN, 5, 6), None, attached=False)
     assert driver.take(part(MAIN, 7, 8)) == [Relabel(LOG, 1, 0), accepted(part(MAIN, 7, 8))]
 
 
-def test_one_detached_segment_too_many_is_named_and_not_kept() -> None:
-    driver = begun(1)
+def test_excess_detached_segment_is_reported_and_dropped():
+    driver = ingested(1)
     long = filled(BAR, 2 * BRANCHES_PER_LOG_MAX + 4, number=0)
     driver.take(*(part(long, 2 * count + 2, 2 * count + 2) for count in range(1, BRANCHES_PER_LOG_MAX)))
     assert len(driver.frontier.logs[LOG].branches) == BRANCHES_PER_LOG_MAX
@@ -174,24 +143,27 @@ def test_one_detached_segment_too_many_is_named_and_not_kept() -> None:
     assert driver.frontier.digest() == digest
 
 
-# -- Islands that turn out to be forks -----------------------------------------------------------------------------
+# -- Detached segments that are forks ------------------------------------------------------------------------------
 
 
-def passed(island: EntryBatch, *, last_seq: int = 9) -> IngestDriver:
-    """A driver that holds an island, and whose trunk has then grown beyond the island's beginning."""
-    driver = begun(2)
-    driver.take(island)
+def passed(detached, *, last_seq=9):
+    """Return a driver whose trunk has grown past the start of a detached segment."""
+    driver = ingested(2)
+    driver.take(detached)
     question = ReadBack(
         1,
         LOG,
-        ((Segment(0, island.first_seq - 1, island.first_seq),), (Segment(1, island.first_seq, island.first_seq),)),
+        (
+            (Segment(0, detached.first_seq - 1, detached.first_seq),),
+            (Segment(1, detached.first_seq, detached.first_seq),),
+        ),
     )
     assert driver.take(part(MAIN, 3, last_seq)) == [accepted(part(MAIN, 3, last_seq)), question]
     driver.news()
     return driver
 
 
-def test_detached_segment_that_leaves_the_trunk_below_its_head_is_a_fork() -> None:
+def test_detached_segment_that_leaves_the_trunk_below_its_head_is_a_fork():
     driver = passed(part(FORK, 5, 8))
     expected = [Attached(LOG, 1, 0), LogUntrusted(LOG, 5), AppendProof(LOG, proof_of(MAIN, FORK, 5))]
     assert driver.answer(1, MAIN.entries[4:6], [FORK.entries[5]]) == expected
@@ -200,7 +172,7 @@ def test_detached_segment_that_leaves_the_trunk_below_its_head_is_a_fork() -> No
     assert driver.take(part(FORK, 9, 9)) == [accepted(part(FORK, 9, 9), 1, parent=0)]
 
 
-def test_detached_segment_that_follows_something_unknown_stays_one_and_is_not_looked_up_again() -> None:
+def test_unrelated_segment_is_compared_only_once():
     driver = passed(part(FORK, 6, 8))
     assert driver.answer(1, MAIN.entries[5:7], [FORK.entries[6]]) == []
     assert driver.take(part(MAIN, 10, 10)) == [accepted(part(MAIN, 10, 10))]
@@ -208,22 +180,22 @@ def test_detached_segment_that_follows_something_unknown_stays_one_and_is_not_lo
     assert driver.news() == {LOG: at(MAIN, 10)}
 
 
-def test_detached_segment_that_repeats_the_trunk_is_no_fork() -> None:
-    driver = begun(9)
+def test_detached_segment_that_repeats_the_trunk_is_no_fork():
+    driver = ingested(9)
     driver.frontier.add_branch(part(MAIN, 5, 6), None, attached=False)
     question = ReadBack(1, LOG, ((Segment(0, 4, 5),), (Segment(1, 5, 5),)))
     assert driver.take(part(MAIN, 10, 10)) == [question, accepted(part(MAIN, 10, 10))]
     assert driver.answer(1, MAIN.entries[4:6], [MAIN.entries[5]]) == []
 
 
-def test_detached_segment_is_looked_up_on_every_branch_that_passes_it() -> None:
-    driver = begun(9)
+def test_detached_segment_is_looked_up_on_every_branch_that_passes_it():
+    driver = ingested(9)
     deep = forked(MAIN, 3, 12, b"deep")
     driver.take(part(FORK, 5, 8))
     driver.answer(1, MAIN.entries[4:9])
     assert driver.take(part(deep, 6, 7)) == [ReadBack(2, LOG, ((Segment(0, 5, 7),), (Segment(1, 5, 7),)))]
     expected = [
-        adrift(part(deep, 6, 7), 2),
+        accepted_detached(part(deep, 6, 7), 2),
         ReadBack(3, LOG, ((Segment(0, 5, 6),), (Segment(2, 6, 6),))),
         ReadBack(4, LOG, ((Segment(1, 5, 6),), (Segment(2, 6, 6),))),
     ]
@@ -233,8 +205,8 @@ def test_detached_segment_is_looked_up_on_every_branch_that_passes_it() -> None:
     assert driver.frontier.logs[LOG].ruled_out == {(2, 0), (2, 1)}
 
 
-def test_two_detached_segments_that_fork_from_the_trunk_are_two_forks() -> None:
-    driver = begun(2)
+def test_two_detached_segments_that_fork_from_the_trunk_are_two_forks():
+    driver = ingested(2)
     later = forked(MAIN, 7, 9, b"later")
     driver.take(part(FORK, 5, 6), part(later, 7, 8))
     grown = driver.take(part(MAIN, 3, 9))
@@ -247,8 +219,8 @@ def test_two_detached_segments_that_fork_from_the_trunk_are_two_forks() -> None:
 # -- While the store is read ---------------------------------------------------------------------------------------
 
 
-def test_detached_segments_are_not_joined_while_the_store_is_read_for_their_log() -> None:
-    driver = begun(4)
+def test_detached_segments_are_not_joined_while_the_store_is_read_for_their_log():
+    driver = ingested(4)
     driver.take(part(MAIN, 8, 9))
     driver.take(part(MAIN, 1, 3))
     assert driver.take(part(MAIN, 5, 7)) == [accepted(part(MAIN, 5, 7))]
@@ -257,7 +229,7 @@ def test_detached_segments_are_not_joined_while_the_store_is_read_for_their_log(
     assert driver.news() == {LOG: at(MAIN, 9)}
 
 
-def test_log_does_not_wait_for_what_is_read_of_another() -> None:
+def test_store_read_does_not_block_other_logs():
     other = filled(BAR, 10, number=1)
     driver = IngestDriver(MAIN, other)
     driver.take(part(MAIN, 0, 9), part(other, 0, 2), part(other, 6, 7))
@@ -267,8 +239,8 @@ def test_log_does_not_wait_for_what_is_read_of_another() -> None:
     assert driver.ingester.new_heads[other.log_id] == at(other, 7)
 
 
-def test_batch_is_placed_anew_if_the_branch_has_grown_while_the_store_was_read() -> None:
-    driver = begun(9)
+def test_batch_is_placed_anew_if_the_branch_has_grown_while_the_store_was_read():
+    driver = ingested(9)
     assert driver.take(part(FORK, 5, 11)) == [ReadBack(1, LOG, ((Segment(0, 4, 9),),))]
     driver.take(part(MAIN, 10, 12))
     assert driver.answer(1, MAIN.entries[4:10]) == [ReadBack(2, LOG, ((Segment(0, 4, 11),),))]
@@ -280,14 +252,14 @@ def test_batch_is_placed_anew_if_the_branch_has_grown_while_the_store_was_read()
     assert driver.answer(2, MAIN.entries[4:12]) == expected
 
 
-def test_batch_is_split_anew_if_a_detached_segment_was_accepted_while_the_store_was_read() -> None:
-    driver = begun(9)
+def test_batch_is_split_anew_if_a_detached_segment_was_accepted_while_the_store_was_read():
+    driver = ingested(9)
     driver.take(part(FORK, 5, 11), part(FORK, 8, 9))
-    assert driver.answer(2, MAIN.entries[7:10]) == [adrift(part(FORK, 8, 9))]
+    assert driver.answer(2, MAIN.entries[7:10]) == [accepted_detached(part(FORK, 8, 9))]
     expected = [
         ReadBack(3, LOG, ((Segment(0, 7, 8),), (Segment(1, 8, 8),))),
         ReadBack(4, LOG, ((Segment(0, 4, 7),),)),
-        adrift(part(FORK, 10, 11)),
+        accepted_detached(part(FORK, 10, 11)),
     ]
     assert driver.answer(1, MAIN.entries[4:10]) == expected
     assert driver.answer(3, MAIN.entries[7:9], [FORK.entries[8]]) == []
@@ -301,9 +273,9 @@ def test_batch_is_split_anew_if_a_detached_segment_was_accepted_while_the_store_
     assert driver.news() == {LOG: at(FORK, 11)}
 
 
-def test_batch_that_follows_nothing_stored_is_kept_as_a_detached_segment_and_looked_up_from_there() -> None:
-    driver = begun(9)
+def test_unconnected_batch_is_detached_and_compared():
+    driver = ingested(9)
     driver.take(part(FORK, 6, 8))
     question = ReadBack(2, LOG, ((Segment(0, 5, 6),), (Segment(1, 6, 6),)))
-    assert driver.answer(1, MAIN.entries[5:9]) == [adrift(part(FORK, 6, 8)), question]
+    assert driver.answer(1, MAIN.entries[5:9]) == [accepted_detached(part(FORK, 6, 8)), question]
     assert driver.news() == {}

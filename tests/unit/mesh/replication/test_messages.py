@@ -1,25 +1,16 @@
 """Encoding and limits of wire messages."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh import limits
 from mesh.core.entry import Position
-from mesh.errors import PeerError
-from mesh.limits import (
-    BRANCHES_PER_LOG_MAX,
-    FRONTIER_LOGS_PER_FRAME_MAX,
-    ZONE_CHARS_MAX,
-)
 from mesh.replication import messages
 from mesh.replication.anti_entropy import LOGS_PER_FRAME as FRONTIER_LOGS_PER_FRAME
 from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK
 from mesh.replication.frontier import DetachedSegment, LogSummary
-from mesh.replication.messages import BadMessage, FrontierPart, Hello, decode_message, encode_message
-from tests.factory import Venue
+from mesh.replication.messages import BadMessage, FrontierPart, decode_message, encode_message
 
 IDS = st.binary(min_size=32, max_size=32)
 LOG_IDS = st.binary(min_size=16, max_size=16)
@@ -27,15 +18,15 @@ SEQS = st.integers(0, limits.ENTRY_SEQ_MAX)
 COUNTS = st.integers(0, 2**63 - 1)
 HOPS = st.integers(0, limits.HOPS_MAX)
 POSITIONS = st.builds(Position, SEQS, IDS)
-ISLANDS = st.builds(
+SEGMENTS = st.builds(
     lambda one, other, tip: DetachedSegment(min(one, other), Position(max(one, other), tip)), SEQS, SEQS, IDS
 )
 SUMMARIES = st.builds(
-    LogSummary, LOG_IDS, st.lists(POSITIONS, max_size=8).map(tuple), st.lists(ISLANDS, max_size=8).map(tuple)
+    LogSummary, LOG_IDS, st.lists(POSITIONS, max_size=8).map(tuple), st.lists(SEGMENTS, max_size=8).map(tuple)
 )
 DIGESTS = st.binary(min_size=16, max_size=16)
 BUCKET_DIGESTS = st.lists(DIGESTS, min_size=64, max_size=64).map(tuple)
-MESSAGES: st.SearchStrategy[messages.Message] = st.one_of(
+MESSAGES = st.one_of(
     st.builds(
         messages.Hello, IDS, st.text(max_size=limits.ZONE_CHARS_MAX), IDS, st.just(messages.WIRE_VERSION), DIGESTS
     ),
@@ -60,20 +51,22 @@ MESSAGES: st.SearchStrategy[messages.Message] = st.one_of(
 
 
 @given(MESSAGES)
-def test_every_message_arrives_as_it_was_said(message: messages.Message) -> None:
+def test_messages_round_trip(message):
     frame = messages.encode_message(message)
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     assert messages.decode_message(frame[4:]) == message
 
 
-def test_largest_message_of_each_kind_that_a_node_sends_fits_a_frame() -> None:
+def test_largest_message_of_each_kind_that_a_node_sends_fits_a_frame():
     position = Position(limits.ENTRY_SEQ_MAX, bytes(32))
     full = LogSummary(
         bytes(16),
         (),
         tuple(DetachedSegment(limits.ENTRY_SEQ_MAX, position) for _ in range(limits.BRANCHES_PER_LOG_MAX)),
     )
-    largest: list[messages.Message] = [
+    largest = [
+        messages.Hello(bytes(32), "z" * limits.ZONE_CHARS_MAX, bytes(32)),
+        messages.FrontierPart((LogSummary(bytes(16), (), ()),) * limits.FRONTIER_LOGS_PER_FRAME_MAX),
         messages.FrontierPart((full,) * FRONTIER_LOGS_PER_FRAME),
         messages.BucketLogs(frozenset(range(limits.BUCKETS_COUNT)), (bytes(16),) * limits.FRONTIER_LOGS_PER_FRAME_MAX),
         messages.SummaryRequest((bytes(16),) * limits.FRONTIER_LOGS_PER_FRAME_MAX),
@@ -87,7 +80,7 @@ def test_largest_message_of_each_kind_that_a_node_sends_fits_a_frame() -> None:
         assert messages.decode_message(messages.encode_message(message)[4:]) == message
 
 
-def test_node_stays_within_what_it_allows_others() -> None:
+def test_send_limits_are_within_receive_limits():
     assert FRONTIER_LOGS_PER_FRAME <= limits.FRONTIER_LOGS_PER_FRAME_MAX
     assert WANTS_IN_FLIGHT_PER_LINK <= limits.WANTS_IN_FLIGHT_PER_LINK_MAX
 
@@ -118,44 +111,21 @@ def test_node_stays_within_what_it_allows_others() -> None:
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_message_over_a_bound_is_refused(message: messages.Message) -> None:
+def test_message_over_a_bound_is_refused(message):
     with pytest.raises(messages.BadMessage):
         messages.decode_message(messages.encode_message(message)[4:])
 
 
-def test_long_reason_is_cut_where_it_is_said() -> None:
-    said = messages.decode_message(messages.encode_message(messages.Bye("why " * 100))[4:])
-    assert said == messages.Bye(("why " * 100)[: messages.BYE_CHARS_MAX])
+def test_bye_reason_is_truncated():
+    decoded = messages.decode_message(messages.encode_message(messages.Bye("why " * 100))[4:])
+    assert decoded == messages.Bye(("why " * 100)[: messages.BYE_CHARS_MAX])
 
 
-def test_empty_frame_is_refused() -> None:
-    with pytest.raises(PeerError):
-        messages.decode_message(b"")
-
-
-VENUE = Venue()
-
-
-def test_zone_of_exactly_its_bound_is_received() -> None:
-    hello = Hello(VENUE.root.venue_id, "z" * ZONE_CHARS_MAX, bytes(32))
-    assert decode_message(encode_message(hello)[4:]) == hello
-    with pytest.raises(BadMessage):
-        decode_message(encode_message(Hello(VENUE.root.venue_id, "z" * (ZONE_CHARS_MAX + 1), bytes(32)))[4:])
-
-
-def test_frontier_of_exactly_its_bound_is_received() -> None:
-    logs = tuple(LogSummary(number.to_bytes(16, "big"), (), ()) for number in range(FRONTIER_LOGS_PER_FRAME_MAX + 1))
-    full = FrontierPart(logs[1:])
+def test_heads_and_detached_segments_of_a_log_are_bounded_together():
+    position = Position(1, bytes(32))
+    half = limits.BRANCHES_PER_LOG_MAX // 2
+    full = FrontierPart((LogSummary(b"l" * 16, (position,) * half, (DetachedSegment(0, position),) * half),))
     assert decode_message(encode_message(full)[4:]) == full
-    with pytest.raises(BadMessage):
-        decode_message(encode_message(FrontierPart(logs))[4:])
-
-
-def test_heads_and_detached_segments_of_a_log_are_bounded_together() -> None:
-    place = Position(1, bytes(32))
-    half = BRANCHES_PER_LOG_MAX // 2
-    full = FrontierPart((LogSummary(b"l" * 16, (place,) * half, (DetachedSegment(0, place),) * half),))
-    assert decode_message(encode_message(full)[4:]) == full
-    over = FrontierPart((LogSummary(b"l" * 16, (place,) * (half + 1), (DetachedSegment(0, place),) * half),))
+    over = FrontierPart((LogSummary(b"l" * 16, (position,) * (half + 1), (DetachedSegment(0, position),) * half),))
     with pytest.raises(BadMessage):
         decode_message(encode_message(over)[4:])

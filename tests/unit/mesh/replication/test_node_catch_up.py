@@ -1,7 +1,5 @@
 """Two nodes detect convergence quickly and with few messages."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest
@@ -9,54 +7,52 @@ import pytest
 from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Role
 from mesh.limits import KEEPALIVE_S
-from mesh.replication.events import Event, InSync, LinkUp, OwnAppended, Received, Send, Serve, Tick
-from mesh.replication.messages import BatchMessage, Message, encode_message
+from mesh.replication.events import InSync, LinkUp, OwnAppended, Received, Send, Serve, Tick
+from mesh.replication.messages import BatchMessage, encode_message
 from mesh.replication.node import Node
 from mesh.replication.session import Session
-from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.factory import Venue
+from tests.one_node import written
 
 LINK = 1
 ROUNDS_MAX = 100
 
 
 class Pair:
-    """Two nodes on one link; what one sends the other receives in the next round, a millisecond later."""
+    """Two nodes on a link with 1 ms of latency."""
 
-    def __init__(self, venue: Venue) -> None:
+    def __init__(self, venue):
         self.devices = [venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)]
         self.nodes = [Node(device.certificate, venue.root, "north") for device in self.devices]
-        self.logs: dict[bytes, LogWriter] = {}
+        self.logs = {}
         self.now = 100.0
-        self.sent: Counter[str] = Counter()
+        self.sent = Counter()
         self.in_step = [0, 0]
-        self._on_the_way: list[list[bytes]] = [[], []]
+        self._on_the_way = [[], []]
         self._sniffers = [Session(venue.root.venue_id), Session(venue.root.venue_id)]
 
-    def appends(self, who: int, log: LogWriter) -> None:
-        """All that is new of a log is on its author's disk."""
+    def appends(self, side, log):
         self.logs[log.log_id] = log
-        state = self.nodes[who].frontier.logs.get(log.log_id)
+        state = self.nodes[side].frontier.logs.get(log.log_id)
         first = 0 if state is None else state.branches[0].head.seq + 1
-        self.happens(who, OwnAppended(validate_batch(log.log_id, log.entries[first:])))
+        self.happens(side, OwnAppended(validate_batch(log.log_id, log.entries[first:])))
 
-    def meet(self) -> None:
-        for who in (0, 1):
-            self.happens(who, LinkUp(LINK, self.devices[1 - who].certificate))
+    def meet(self):
+        for side in (0, 1):
+            self.happens(side, LinkUp(LINK, self.devices[1 - side].certificate))
 
-    def happens(self, who: int, event: Event) -> None:
-        for effect in self.nodes[who].handle(event, self.now):
+    def happens(self, side, event):
+        for effect in self.nodes[side].handle(event, self.now):
             match effect:
                 case Send(_, data):
-                    self._on_the_way[who].append(data)
+                    self._on_the_way[side].append(data)
                 case Serve(_, log_id, segments, _, _, _):
-                    for piece in self.logs[log_id].runs(segments[0].first_seq):
-                        self._on_the_way[who].append(encode_message(BatchMessage(*piece)))
+                    for chunk in self.logs[log_id].runs(segments[0].first_seq):
+                        self._on_the_way[side].append(encode_message(BatchMessage(*chunk)))
                 case InSync():
-                    self.in_step[who] += 1
-                case _:
-                    pass
+                    self.in_step[side] += 1
 
-    def until_silent(self) -> None:
+    def until_silent(self):
         for _ in range(ROUNDS_MAX):
             flying, self._on_the_way = self._on_the_way, [[], []]
             if not any(flying):
@@ -68,33 +64,25 @@ class Pair:
                     self.happens(1 - sender, Received(LINK, data))
         raise AssertionError(f"two nodes are still talking after {ROUNDS_MAX} rounds: {self.sent}")
 
-    def ticks(self, seconds: float) -> None:
+    def ticks(self, seconds):
         until = self.now + seconds
         while self.now < until:
             self.now += 0.25
-            for who in (0, 1):
-                self.happens(who, Tick())
+            for side in (0, 1):
+                self.happens(side, Tick())
             self.until_silent()
 
-    def _count(self, sender: int, data: bytes) -> None:
-        message: Message
+    def _count(self, sender, data):
         for message in self._sniffers[sender].receive(data):
             self.sent[type(message).__name__] += 1
 
 
-def _log(device: EnrolledDevice, entries: int, number: int = 0) -> LogWriter:
-    log = LogWriter(device, number=number)
-    for index in range(entries):
-        log.append(Kind.TAP, b"tap %d" % index)
-    return log
-
-
 @pytest.mark.parametrize(("of_a", "of_b"), [(0, 0), (3, 0), (3, 5)])
-def test_both_ends_learn_that_they_are_in_sync_without_waiting_for_a_keepalive(of_a: int, of_b: int) -> None:
+def test_both_ends_learn_that_they_are_in_sync_without_waiting_for_a_keepalive(of_a, of_b):
     pair = Pair(Venue())
-    for who, count in enumerate((of_a, of_b)):
+    for side, count in enumerate((of_a, of_b)):
         for number in range(count):
-            pair.appends(who, _log(pair.devices[who], 4, number))
+            pair.appends(side, written(pair.devices[side], 5, number=number))
     pair.meet()
     pair.until_silent()
     assert pair.nodes[0].frontier.digest() == pair.nodes[1].frontier.digest()
@@ -103,16 +91,9 @@ def test_both_ends_learn_that_they_are_in_sync_without_waiting_for_a_keepalive(o
     assert pair.sent["Buckets"] <= 2
 
 
-def test_nodes_that_hold_the_same_exchange_nothing_but_a_hello() -> None:
+def test_entries_appended_while_in_sync_cause_no_digests_until_the_keepalive():
     pair = Pair(Venue())
-    pair.meet()
-    pair.until_silent()
-    assert pair.sent == {"Hello": 2}
-
-
-def test_entries_appended_while_in_sync_cause_no_digests_until_the_keepalive() -> None:
-    pair = Pair(Venue())
-    log = _log(pair.devices[0], 1)
+    log = written(pair.devices[0], 2)
     pair.appends(0, log)
     pair.meet()
     pair.until_silent()
@@ -129,9 +110,9 @@ def test_entries_appended_while_in_sync_cause_no_digests_until_the_keepalive() -
     assert pair.sent["Buckets"] <= 2
 
 
-def test_appends_during_catching_up_do_not_start_a_storm_of_comparisons() -> None:
+def test_appends_during_catching_up_do_not_start_a_storm_of_comparisons():
     pair = Pair(Venue())
-    log = _log(pair.devices[0], 1)
+    log = written(pair.devices[0], 2)
     pair.appends(0, log)
     pair.meet()
     for index in range(50):

@@ -1,38 +1,35 @@
 """Upper bounds on the bytes that nodes exchange."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import Final
 
 import pytest
 
-from mesh.core.chain import Genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Role
 from mesh.limits import KEEPALIVE_S, LINK_SILENCE_S_MAX, ZONE_CHARS_MAX
-from mesh.replication.events import Event, LinkUp, Located, OwnAppended, Received, Send, Serve, Tick
+from mesh.replication.anti_entropy import bucket_logs
+from mesh.replication.events import LinkUp, Located, OwnAppended, Received, Send, Serve, Tick
 from mesh.replication.frontier import Branch
-from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
+from mesh.replication.messages import BatchMessage, Buckets, TransferPlan, encode_message
 from mesh.replication.node import Node
-from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.factory import Venue
 from tests.one_node import KIND, genesis_of, run_of, written
 
-LOGS: Final = 3000
-KEEPALIVE_BYTES_MAX: Final = 64
-RECONNECT_BYTES_MAX: Final = 256
-ONE_ENTRY_BYTES_MAX: Final = 4096
-LINK: Final = 1
-ZONE: Final = "z" * ZONE_CHARS_MAX
+LOGS = 3000
+KEEPALIVE_BYTES_MAX = 64
+RECONNECT_BYTES_MAX = 256
+ONE_ENTRY_BYTES_MAX = 4096
+LINK = 1
+ZONE = "z" * ZONE_CHARS_MAX
 
-VENUE: Final = Venue("Bounds")
+VENUE = Venue("Bounds")
 LEADER, FOLLOWER, AUTHOR = (VENUE.device(name, Role.READER) for name in ("leader", "follower", "author"))
-LOG: Final = written(AUTHOR, 40)
-GENESIS: Final[Genesis] = genesis_of(LOG)
+LOG = written(AUTHOR, 40)
+GENESIS = genesis_of(LOG)
 
 
-def node_with(device: EnrolledDevice, logs: int, *mine: tuple[LogWriter, int]) -> Node:
-    """A node as if read from its store: so many logs that nobody looks into, and these, each up to a seq."""
+def node_with(device, logs, *mine):
+    """Return a node with `logs` dummy logs, and each given log up to its seq."""
     node = Node(device.certificate, VENUE.root, ZONE)
     for number in range(logs):
         log_id = number.to_bytes(2, "little") * 8
@@ -42,27 +39,27 @@ def node_with(device: EnrolledDevice, logs: int, *mine: tuple[LogWriter, int]) -
     return node
 
 
-def restore(node: Node, log_id: bytes, first: Position, head: Position) -> None:
+def restore(node, log_id, first, head):
     node.restore(log_id, GENESIS, [Branch(0, 0, bytes(32), head, None, True, [first, head])], own=False)
 
 
 @dataclass
 class Wire:
-    """Two nodes and the link between them; what one says the other hears a millisecond later."""
+    """Two nodes on a link with 1 ms of latency."""
 
     leader: Node
     follower: Node
     now: float = 100.0
     carried: list[bytes] = field(default_factory=list)
 
-    def __post_init__(self) -> None:
-        self._on_the_way: list[tuple[Node, Event]] = []
+    def __post_init__(self):
+        self._on_the_way = []
 
-    def meet(self) -> None:
+    def meet(self):
         self.happens(self.leader, LinkUp(LINK, FOLLOWER.certificate))
         self.happens(self.follower, LinkUp(LINK, LEADER.certificate))
 
-    def happens(self, node: Node, event: Event) -> None:
+    def happens(self, node, event):
         other = self.follower if node is self.leader else self.leader
         for effect in node.handle(event, self.now):
             match effect:
@@ -70,16 +67,14 @@ class Wire:
                     self._carry(other, data)
                 case Serve():
                     self._serve(node, other, effect)
-                case _:
-                    pass
 
-    def _carry(self, to: Node, data: bytes) -> None:
+    def _carry(self, to, data):
         self.carried.append(data)
         self._on_the_way.append((to, Received(LINK, data)))
 
-    def _serve(self, node: Node, other: Node, effect: Serve) -> None:
-        held = {Position(seq, entry_id(entry)) for seq, entry in enumerate(LOG.entries)}
-        after = next((each for each in effect.locator if each in held), None)
+    def _serve(self, node, other, effect):
+        stored = {Position(seq, entry_id(entry)) for seq, entry in enumerate(LOG.entries)}
+        after = next((each for each in effect.locator if each in stored), None)
         first = effect.segments[0].first_seq if after is None else after.seq + 1
         entries = LOG.entries[first : effect.segments[-1].last_seq + 1]
         if not effect.pushed:
@@ -87,8 +82,8 @@ class Wire:
             self._carry(other, encode_message(TransferPlan(effect.log_id, len(entries), sum(map(len, entries)))))
         self._carry(other, encode_message(BatchMessage(effect.log_id, len(entries), run_of(LOG, first).blob)))
 
-    def until_silent(self, seconds: float) -> int:
-        """Time passes; returns how many bytes were carried until both were silent."""
+    def until_silent(self, seconds):
+        """Advance time until the link is idle. Return the total bytes sent."""
         until = self.now + seconds
         while self._on_the_way or self.now < until:
             self.now += 0.001 if self._on_the_way else 0.25
@@ -100,11 +95,11 @@ class Wire:
                     self.happens(node, Tick())
         return sum(map(len, self.carried))
 
-    def are_equal(self) -> bool:
+    def are_equal(self):
         return self.leader.frontier.digest() == self.follower.frontier.digest()
 
 
-def test_two_equal_nodes_with_three_thousand_logs_meet_again_within_256_bytes() -> None:
+def test_reconnect_in_sync_costs_at_most_256_bytes():
     wire = Wire(node_with(LEADER, LOGS), node_with(FOLLOWER, LOGS))
     wire.meet()
     assert wire.until_silent(KEEPALIVE_S - 0.5) <= RECONNECT_BYTES_MAX
@@ -112,8 +107,16 @@ def test_two_equal_nodes_with_three_thousand_logs_meet_again_within_256_bytes() 
     assert wire.are_equal()
 
 
+def test_one_differing_log_among_three_thousand_costs_one_bucket():
+    ours, theirs = node_with(LEADER, LOGS).frontier, node_with(FOLLOWER, LOGS - 1).frontier
+    (response,) = bucket_logs(ours, theirs.bucket_digests())
+    assert response.buckets == {2999 % 256 % 64}
+    assert len(response.digests) == len(set(response.digests)) == 47
+    assert len(encode_message(response)) + len(encode_message(Buckets(tuple(ours.bucket_digests())))) < 1920
+
+
 @pytest.mark.parametrize("logs", [0, LOGS])
-def test_keepalive_takes_no_more_than_64_bytes_whatever_is_stored(logs: int) -> None:
+def test_keepalive_costs_at_most_64_bytes(logs):
     wire = Wire(node_with(LEADER, logs), node_with(FOLLOWER, logs))
     wire.meet()
     wire.until_silent(KEEPALIVE_S - 0.5)
@@ -125,7 +128,7 @@ def test_keepalive_takes_no_more_than_64_bytes_whatever_is_stored(logs: int) -> 
 
 
 @pytest.mark.parametrize(("leaders", "followers"), [(38, 39), (39, 38)], ids=["leader lacks", "follower lacks"])
-def test_one_new_entry_among_three_thousand_logs_costs_at_most_4_kb(leaders: int, followers: int) -> None:
+def test_one_new_entry_among_three_thousand_logs_costs_at_most_4_kb(leaders, followers):
     wire = Wire(
         node_with(LEADER, LOGS - 1, (LOG, leaders)),
         node_with(FOLLOWER, LOGS - 1, (LOG, followers)),
@@ -139,7 +142,7 @@ def test_one_new_entry_among_three_thousand_logs_costs_at_most_4_kb(leaders: int
     assert wire.until_silent(4 * KEEPALIVE_S) <= 4 * 2 * KEEPALIVE_BYTES_MAX
 
 
-def test_new_entry_on_a_link_in_sync_is_pushed_and_nothing_else_is_said() -> None:
+def test_new_entry_costs_only_a_push():
     log = written(LEADER, 40)
     wire = Wire(node_with(LEADER, LOGS), node_with(FOLLOWER, LOGS))
     wire.meet()

@@ -1,55 +1,45 @@
 """Sync progress reporting."""
 
-from __future__ import annotations
-
-from typing import Final
-
 import pytest
 
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import Lane
 from mesh.replication.events import LinkDown, LinkUp
 from mesh.replication.frontier import LogSummary
 from mesh.replication.messages import Announce, Buckets, Digest, FrontierPart, Hello, Missing, TransferPlan
-from mesh.replication.progress import PLAN_TIMEOUT_S, EntryDeficit, InboundTransfer, NodeStatus, PeerProgress
-from mesh.replication.progress import IncompleteLog as Lacking
-from tests.factory import Venue
+from mesh.replication.progress import PLAN_TIMEOUT_S, EntryDeficit, InboundTransfer, IncompleteLog
 from tests.one_node import OneNode, at, holding, run_of, written
+from tests.unit.mesh.replication.helpers import BAR, COURIER, TILL, VENUE
 
-VENUE: Final = Venue()
-BAR: Final = VENUE.device("bar", Role.READER)
-TILL: Final = VENUE.device("till", Role.TILL)
-COURIER: Final = VENUE.device("courier", Role.COURIER)
-LOG: Final = written(BAR, 10)
-SHORT: Final = written(BAR, 3, number=1)
-CONTROL: Final = written(TILL, 4, lane=Lane.CONTROL)
-NOTHING: Final = EntryDeficit(0, 0)
+LOG = written(BAR, 10)
+SHORT = written(BAR, 3, number=1)
+CONTROL = written(TILL, 4, lane=Lane.CONTROL)
+NOTHING = EntryDeficit(0, 0)
 
 
-def status(node: OneNode) -> NodeStatus:
+def status(node):
     return node.node.status(node.now)
 
 
-def peer(node: OneNode, link: int = 1) -> PeerProgress:
+def peer(node, link=1):
     (found,) = [peer for peer in status(node).peers if peer.link == link]
     return found
 
 
-def newcomer() -> OneNode:
-    """A courier that holds nothing, linked to a till and a bar that hold nothing either so far."""
+def newcomer():
     node = OneNode(COURIER)
     node.meets(1, TILL)
     node.meets(2, BAR)
     return node
 
 
-def test_peer_that_told_our_digest_holds_what_we_hold() -> None:
+def test_matching_digest_means_in_sync():
     node = holding(COURIER, LOG, CONTROL)
     node.meets(1, TILL)
     assert status(node).entries == 14
     assert (peer(node).in_step, peer(node).they_lack, peer(node).we_lack) == (True, NOTHING, NOTHING)
 
 
-def test_peer_in_sync_lacks_what_came_here_since_until_it_says_that_it_has_it() -> None:
+def test_peer_lacks_new_entries_until_it_advertises_them():
     node = holding(COURIER, SHORT, CONTROL)
     node.meets(1, TILL)
     node.meets(2, BAR)
@@ -62,7 +52,7 @@ def test_peer_in_sync_lacks_what_came_here_since_until_it_says_that_it_has_it() 
     assert (peer(node, 1).in_step, peer(node, 1).they_lack) == (True, NOTHING)
 
 
-def test_peer_that_came_with_nothing_lacks_everything() -> None:
+def test_peer_that_came_with_nothing_lacks_everything():
     node = holding(COURIER, LOG, CONTROL)
     empty = OneNode(TILL)
     node.does(LinkUp(1, TILL.certificate))
@@ -72,7 +62,7 @@ def test_peer_that_came_with_nothing_lacks_everything() -> None:
     assert peer(node).they_lack == EntryDeficit(2, 3 + 4)
 
 
-def test_equal_bucket_says_that_nothing_of_it_is_lacking() -> None:
+def test_matching_bucket_has_no_deficit():
     node = holding(COURIER, LOG, CONTROL)
     assert LOG.log_id[0] % 64 != CONTROL.log_id[0] % 64, "two buckets, or this says nothing"
     node.does(LinkUp(1, TILL.certificate))
@@ -83,21 +73,21 @@ def test_equal_bucket_says_that_nothing_of_it_is_lacking() -> None:
     assert peer(node).they_lack == EntryDeficit(1, 10)
 
 
-def test_missing_log_lists_its_peers_until_it_arrives() -> None:
+def test_missing_log_lists_its_peers_until_it_arrives():
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG, 5)),)))
     node.hears(2, Announce(((LOG.log_id, at(LOG, 9)),)))
-    assert status(node).missing == (Lacking(LOG.log_id, -1, 9, (1, 2)),)
+    assert status(node).missing == (IncompleteLog(LOG.log_id, -1, 9, (1, 2)),)
     assert status(node).missing[0].entries == 10
     assert (peer(node, 1).we_lack, peer(node, 2).we_lack) == (EntryDeficit(1, 10), EntryDeficit(1, 10))
     node.hears_run(1, run_of(LOG, 0, 5))
-    assert status(node).missing == (Lacking(LOG.log_id, 5, 9, (2,)),)
+    assert status(node).missing == (IncompleteLog(LOG.log_id, 5, 9, (2,)),)
     node.hears_run(2, run_of(LOG, 6))
     assert status(node).missing == ()
     assert (status(node).entries, status(node).logs) == (10, 1)
 
 
-def test_unserved_offer_is_no_longer_reported() -> None:
+def test_unserved_offer_is_no_longer_reported():
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
     node.hears(1, Missing(LOG.log_id, at(LOG)))
@@ -105,21 +95,21 @@ def test_unserved_offer_is_no_longer_reported() -> None:
 
 
 @pytest.mark.proves("B4")
-def test_plan_counts_down_as_its_batches_arrive() -> None:
+def test_plan_counts_down_as_its_batches_arrive():
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
-    assert status(node).coming == InboundTransfer(0, 0), "nobody said how much it is"
-    run = run_of(LOG, 0, 5)
+    assert status(node).coming == InboundTransfer(0, 0), "no plan yet"
+    batch = run_of(LOG, 0, 5)
     rest = run_of(LOG, 6)
-    node.hears(1, TransferPlan(LOG.log_id, 10, len(run.blob) + len(rest.blob)))
-    assert status(node).coming == InboundTransfer(10, len(run.blob) + len(rest.blob))
-    node.hears_run(1, run)
+    node.hears(1, TransferPlan(LOG.log_id, 10, len(batch.blob) + len(rest.blob)))
+    assert status(node).coming == InboundTransfer(10, len(batch.blob) + len(rest.blob))
+    node.hears_run(1, batch)
     assert (peer(node, 1).coming, peer(node, 2).coming) == (InboundTransfer(4, len(rest.blob)), InboundTransfer(0, 0))
     node.hears_run(1, rest)
     assert status(node).coming == InboundTransfer(0, 0)
 
 
-def test_plan_of_a_peer_that_falls_silent_is_not_counted_for_ever() -> None:
+def test_plan_of_a_peer_that_falls_silent_is_not_counted_for_ever():
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
     node.hears(1, TransferPlan(LOG.log_id, 2**62, 2**62))
@@ -128,7 +118,7 @@ def test_plan_of_a_peer_that_falls_silent_is_not_counted_for_ever() -> None:
     assert status(node).coming == InboundTransfer(0, 0)
 
 
-def test_plan_ends_with_its_link() -> None:
+def test_plan_ends_with_its_link():
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
     node.hears(1, TransferPlan(LOG.log_id, 10, 3000))
@@ -136,7 +126,7 @@ def test_plan_ends_with_its_link() -> None:
     assert (status(node).coming, status(node).missing, len(status(node).peers)) == (InboundTransfer(0, 0), (), 1)
 
 
-def test_plan_that_nobody_asked_for_is_not_believed() -> None:
+def test_unsolicited_plan_is_ignored():
     node = newcomer()
     node.hears(1, TransferPlan(LOG.log_id, 10, 3000))
     assert status(node).coming == InboundTransfer(0, 0)

@@ -1,53 +1,56 @@
 """Parsing readers.csv."""
 
-from __future__ import annotations
-
-from typing import Final
+from contextlib import suppress
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.limits import JOIN_DEVICES_MAX
 from mesh.spreadsheets.devices import BadDeviceList, read_device_list
 
-ZONES: Final = ("north", "south")
-ROLES: Final = "reader, till, manager, courier, gateway, settlement"
-AGAIN: Final = ". No code was made: correct the list and try again"
+ZONES = ("north", "south")
+ROLES = "reader, till, manager, courier, gateway, settlement"
+AGAIN = ". No code was made: correct the list and try again"
 
 
-def said(text: str, zones: tuple[str, ...] = ZONES) -> str:
+def error_for(text, zones=ZONES):
     with pytest.raises(BadDeviceList) as refused:
         read_device_list(text.encode(), zones)
     return str(refused.value)
 
 
-def place(name: str, *roles: Role, zone: str | None = None) -> DeviceAssignment:
+def assignment(name, *roles, zone=None):
     return DeviceAssignment(name, frozenset(roles), zone)
 
 
-# -- What is read ------------------------------------------------------------------------------------------------------
+# -- Valid lists ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("name,roles\nBar A,reader", [place("Bar A", Role.READER)]),
-        ("roles,name\nreader,Bar A\n", [place("Bar A", Role.READER)]),
-        ("name;roles;zone\nBar A;reader;south\n", [place("Bar A", Role.READER, zone="south")]),
-        ("name\troles\nBar A\treader\n", [place("Bar A", Role.READER)]),
-        ("zone,name,roles\n,Bar A,reader\n", [place("Bar A", Role.READER)]),
-        ("name,roles,zone\nBar A,reader,  \n", [place("Bar A", Role.READER)]),
-        ("name,roles,zone\nBar A,reader, north \n", [place("Bar A", Role.READER, zone="north")]),
-        (" NAME , Roles \n  Bar A  , READER \n", [place("Bar A", Role.READER)]),
-        ('name;roles\n"Bar; A";"till;reader"\n', [place("Bar; A", Role.TILL, Role.READER)]),
-        ("\ufeffname,roles\nBar A,reader\n", [place("Bar A", Role.READER)]),
-        ("name,roles\n\nBar B,till\n , \n,\nBar A,reader\n", [place("Bar B", Role.TILL), place("Bar A", Role.READER)]),
-        ("name,roles\r\nBar A,reader\r\n", [place("Bar A", Role.READER)]),
-        ("name,roles\rBar A,reader\rBar B,till\r", [place("Bar A", Role.READER), place("Bar B", Role.TILL)]),
+        ("name,roles\nBar A,reader", [assignment("Bar A", Role.READER)]),
+        ("roles,name\nreader,Bar A\n", [assignment("Bar A", Role.READER)]),
+        ("name;roles;zone\nBar A;reader;south\n", [assignment("Bar A", Role.READER, zone="south")]),
+        ("name\troles\nBar A\treader\n", [assignment("Bar A", Role.READER)]),
+        ("zone,name,roles\n,Bar A,reader\n", [assignment("Bar A", Role.READER)]),
+        ("name,roles,zone\nBar A,reader,  \n", [assignment("Bar A", Role.READER)]),
+        ("name,roles,zone\nBar A,reader, north \n", [assignment("Bar A", Role.READER, zone="north")]),
+        (" NAME , Roles \n  Bar A  , READER \n", [assignment("Bar A", Role.READER)]),
+        ('name;roles\n"Bar; A";"till;reader"\n', [assignment("Bar; A", Role.TILL, Role.READER)]),
+        ("\ufeffname,roles\nBar A,reader\n", [assignment("Bar A", Role.READER)]),
+        (
+            "name,roles\n\nBar B,till\n , \n,\nBar A,reader\n",
+            [assignment("Bar B", Role.TILL), assignment("Bar A", Role.READER)],
+        ),
+        ("name,roles\r\nBar A,reader\r\n", [assignment("Bar A", Role.READER)]),
+        ("name,roles\rBar A,reader\rBar B,till\r", [assignment("Bar A", Role.READER), assignment("Bar B", Role.TILL)]),
     ],
 )
-def test_each_cell_is_read_in_its_place(text: str, expected: list[DeviceAssignment]) -> None:
+def test_valid_lists(text, expected):
     assert read_device_list(text.encode(), ZONES) == expected
 
 
@@ -56,21 +59,19 @@ def test_each_cell_is_read_in_its_place(text: str, expected: list[DeviceAssignme
     [
         "name,roles,zone,\nBar 1,reader,north,\n,,,\n",
         "sep=;\r\nname;roles;zone\r\nBar 1;reader;north\r\n",
-        "Readers 2026, July;;;\n;;;\nname;roles;zone;Remarks\nBar 1;reader;north;behind the stage; ask Jo\n".replace(
-            "; ask", ", ask"
-        ),
+        "Readers 2026, July;;;\n;;;\nname;roles;zone;Remarks\nBar 1;reader;north;behind the stage, ask Jo\n",
         "phone,name,roles,zone\n+49 170,Bar\u00a01,reader,\u00a0north\n",
         "name,roles,zone,,\nBar 1,reader,north\n",
     ],
     ids=["empty column and lines", "sep=;", "title and remarks", "spaces that do not break", "trimmed line"],
 )
-def test_list_is_read_as_spreadsheets_and_people_save_it(text: str) -> None:
-    assert read_device_list(text.encode(), ZONES) == [place("Bar 1", Role.READER, zone="north")]
+def test_spreadsheet_artefacts_are_ignored(text):
+    assert read_device_list(text.encode(), ZONES) == [assignment("Bar 1", Role.READER, zone="north")]
 
 
-def test_list_in_the_unicode_text_of_a_spreadsheet_is_read() -> None:
+def test_list_in_the_unicode_text_of_a_spreadsheet_is_read():
     text = "name\troles\tzone\r\nK\u00e4sebar\treader\tnorth\r\n"
-    assert read_device_list(text.encode("utf-16"), ZONES) == [place("K\u00e4sebar", Role.READER, zone="north")]
+    assert read_device_list(text.encode("utf-16"), ZONES) == [assignment("K\u00e4sebar", Role.READER, zone="north")]
 
 
 @pytest.mark.parametrize(
@@ -81,23 +82,23 @@ def test_list_in_the_unicode_text_of_a_spreadsheet_is_read() -> None:
         ("Bar\u2009A", "Bar A"),
     ],
 )
-def test_name_is_the_one_that_people_see(written: str, name: str) -> None:
-    assert read_device_list(f"name,roles\n{written},reader\n".encode(), ZONES) == [place(name, Role.READER)]
+def test_names_are_normalised(written, name):
+    assert read_device_list(f"name,roles\n{written},reader\n".encode(), ZONES) == [assignment(name, Role.READER)]
 
 
 @pytest.mark.parametrize("between", [" ", "  ", "+", " + ", "/", "&", ";", "; ", "\t", " ,/+ "])
-def test_roles_are_parted_by_anything_that_people_write_between_words(between: str) -> None:
+def test_role_separators(between):
     text = f'name,roles\nBar A,"{between}till{between}reader{between}"\n'
-    assert read_device_list(text.encode(), ZONES) == [place("Bar A", Role.TILL, Role.READER)]
+    assert read_device_list(text.encode(), ZONES) == [assignment("Bar A", Role.TILL, Role.READER)]
 
 
 @pytest.mark.parametrize("role", list(Role))
-def test_every_role_can_be_given_in_any_case(role: Role) -> None:
+def test_every_role_can_be_given_in_any_case(role):
     for written in (role.value, role.value.upper(), role.value.title()):
-        assert read_device_list(f"name,roles\nBar A,{written}\n".encode(), ZONES) == [place("Bar A", role)]
+        assert read_device_list(f"name,roles\nBar A,{written}\n".encode(), ZONES) == [assignment("Bar A", role)]
 
 
-# -- What is wrong -----------------------------------------------------------------------------------------------------
+# -- Errors --------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -118,8 +119,8 @@ def test_every_role_can_be_given_in_any_case(role: Role) -> None:
         ("", "line 1: missing column 'name'; line 1: missing column 'roles'"),
     ],
 )
-def test_mistake_in_the_first_line_is_named_before_any_other(text: str, problems: str) -> None:
-    assert said(text) == problems + AGAIN
+def test_header_errors(text, problems):
+    assert error_for(text) == problems + AGAIN
 
 
 @pytest.mark.parametrize(
@@ -139,42 +140,42 @@ def test_mistake_in_the_first_line_is_named_before_any_other(text: str, problems
         ("Bar A,reader,NORTH", "zone 'NORTH' is not in the venue configuration (did you mean 'north'?)"),
     ],
 )
-def test_mistake_in_a_line_is_named_with_its_line(line: str, problem: str) -> None:
-    assert said(f"name,roles,zone\nFirst,till,\n{line}\n") == f"line 3: {problem}{AGAIN}"
+def test_row_errors(line, problem):
+    assert error_for(f"name,roles,zone\nFirst,till,\n{line}\n") == f"line 3: {problem}{AGAIN}"
 
 
-def test_line_with_one_cell_lacks_everything_else_and_each_lack_is_named() -> None:
-    assert said("name,zone,roles\nBar A\n") == (
+def test_short_row_reports_each_problem():
+    assert error_for("name,zone,roles\nBar A\n") == (
         "line 2: expected 3 cells as in line 1, found 1; line 2: no role: a device needs at least one" + AGAIN
     )
 
 
-def test_names_that_could_be_confused_are_named_with_both_lines() -> None:
-    assert said("name,roles\nBar A,reader\nBar B,reader\n\nbar a,till\nBAR A,till\n") == (
+def test_confusable_names_report_both_lines():
+    assert error_for("name,roles\nBar A,reader\nBar B,reader\n\nbar a,till\nBAR A,till\n") == (
         "line 5: 'bar a' could be confused with 'Bar A' in line 2; "
         "line 6: 'BAR A' could be confused with 'Bar A' in line 2; "
         "line 6: 'BAR A' could be confused with 'bar a' in line 5" + AGAIN
     )
 
 
-def test_two_lines_without_a_name_are_not_confused_with_each_other() -> None:
-    assert "confused" not in said("name,roles\n,reader\n,reader\n")
+def test_two_lines_without_a_name_are_not_confused_with_each_other():
+    assert "confused" not in error_for("name,roles\n,reader\n,reader\n")
 
 
-def test_line_is_counted_as_a_spreadsheet_counts_even_behind_a_cell_of_two_lines() -> None:
-    assert said('name,roles\n"Bar\nA",reader\nBar B,\n').endswith(
+def test_line_numbers_count_multiline_cells():
+    assert error_for('name,roles\n"Bar\nA",reader\nBar B,\n').endswith(
         "line 4: no role: a device needs at least one" + AGAIN
     )
 
 
-def test_line_break_inside_a_name_is_shown_as_it_stands_in_the_file() -> None:
-    assert said('name,roles\r\n"Bar\r\nA",reader\r\n').startswith(
+def test_line_break_inside_a_name_is_shown_as_it_stands_in_the_file():
+    assert error_for('name,roles\r\n"Bar\r\nA",reader\r\n').startswith(
         "line 3: 'Bar\\r\\nA': a device's name must be printable"
     )
 
 
-def test_all_mistakes_of_a_line_are_named_at_once() -> None:
-    assert said("name,roles,zone\n,raeder xyzzy,nroth\n") == (
+def test_all_errors_in_a_row_are_reported():
+    assert error_for("name,roles,zone\n,raeder xyzzy,nroth\n") == (
         "line 2: '': a device's name must have 1 to 64 characters; "
         f"line 2: 'raeder' is not a role (did you mean 'reader'?); choose from {ROLES}; "
         f"line 2: 'xyzzy' is not a role; choose from {ROLES}; "
@@ -182,14 +183,14 @@ def test_all_mistakes_of_a_line_are_named_at_once() -> None:
     )
 
 
-def test_list_without_a_device_is_refused() -> None:
+def test_list_without_a_device_is_refused():
     for text in ("name,roles\n", "name,roles\n\n , \n"):
-        assert said(text) == "the list has no devices" + AGAIN
+        assert error_for(text) == "the list has no devices" + AGAIN
 
 
-def test_twenty_mistakes_are_shown_and_the_others_are_counted() -> None:
-    def shown(count: int) -> str:
-        return said("name,roles\n" + "".join(f"Bar {number},\n" for number in range(count)))
+def test_error_list_is_truncated():
+    def shown(count):
+        return error_for("name,roles\n" + "".join(f"Bar {number},\n" for number in range(count)))
 
     no_role = "no role: a device needs at least one"
     twenty = "; ".join(f"line {line}: {no_role}" for line in range(2, 22))
@@ -198,10 +199,10 @@ def test_twenty_mistakes_are_shown_and_the_others_are_counted() -> None:
     assert shown(25) == twenty + "; and 5 more" + AGAIN
 
 
-def test_list_holds_the_maximum_of_devices_and_not_one_more() -> None:
+def test_device_limit():
     # Devices without a name: it costs too long here to compare a thousand names with each other.
-    def nameless(count: int) -> str:
-        return said("name,roles\n" + ",reader\n" * count)
+    def nameless(count):
+        return error_for("name,roles\n" + ",reader\n" * count)
 
     assert nameless(JOIN_DEVICES_MAX).startswith("line 2: '': a device's name")
     beyond = nameless(JOIN_DEVICES_MAX + 1)
@@ -220,6 +221,33 @@ def test_list_holds_the_maximum_of_devices_and_not_one_more() -> None:
         (b'name,roles\n"Bar A"x,reader\n', "cannot be read as CSV"),
     ],
 )
-def test_file_that_is_no_list_is_not_guessed_at(data: bytes, problem: str) -> None:
+def test_unreadable_file_is_refused(data, problem):
     with pytest.raises(BadDeviceList, match=problem):
         read_device_list(data, ZONES)
+
+
+EXPECTED = [
+    assignment("Bar A", Role.READER, zone="north"),
+    assignment("Bar B", Role.READER, Role.TILL, zone="south"),
+    assignment("Spare, left", Role.COURIER),
+]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'name,roles,zone\nBar A,reader,north\nBar B,reader till,south\n"Spare, left",courier,\n',
+        'name;roles;zone\r\nBar A;reader;north\r\nBar B;reader,till;south\r\n"Spare, left";courier;\r\n',
+        "zone\tname\troles\nnorth\tBar A\tREADER\nsouth\tBar B\ttill+reader\n\tSpare, left\tcourier\n",
+        'Name , Roles,ZONE\n\n Bar A ,reader , north\n,,\n"Bar B","till,reader",south\n"Spare, left",courier,""\n\n',
+    ],
+)
+@pytest.mark.parametrize("mark", [b"", b"\xef\xbb\xbf"])
+def test_list_is_read_as_any_spreadsheet_writes_it(text, mark):
+    assert read_device_list(mark + text.encode(), ZONES) == EXPECTED
+
+
+@given(st.binary(max_size=200))
+def test_any_file_is_a_list_or_is_refused_with_a_reason(data):
+    with suppress(BadDeviceList):
+        assert read_device_list(b"name,roles\n" + data, ZONES)

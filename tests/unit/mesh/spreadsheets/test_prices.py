@@ -1,7 +1,5 @@
 """Price lists, from prices.csv to an order's totals."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace
@@ -20,7 +18,6 @@ from mesh.limits import PRODUCTS_MAX
 from mesh.shell.office.lists import assign_numbers
 from mesh.spreadsheets.prices import BadPrices, read_prices
 from mesh.views.device_views import DeviceViews
-from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.register.vat import net_amount, net_amounts
 from reader.orders.pricing import parse_order
 from tests.factory import LogWriter, Venue
@@ -34,7 +31,7 @@ BEER, WHEAT, FRIES = (
 )
 
 
-def views_of(*logs: LogWriter) -> DeviceViews:
+def views_of(*logs):
     views = DeviceViews(VENUE.root)
     for log in logs:
         for log_id, count, blob in log.runs():
@@ -53,14 +50,14 @@ def views_of(*logs: LogWriter) -> DeviceViews:
     ],
 )
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_list_is_read_as_spreadsheets_save_it(text: str, encoding: str) -> None:
+def test_list_is_read_as_spreadsheets_save_it(text, encoding):
     beer, fries = read_prices(text.encode(encoding), EUR)
     assert (beer.name, beer.category, beer.price_minor, beer.rate) == ("Beer", "Drinks", 650, 2000)
     assert (fries.name, fries.category, fries.price_minor, fries.rate) == ("Fries", "", 435, 1000)
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("product,prise\nBeer,1", "line 1: unknown column 'prise' (did you mean 'price'?)"),
         ("product,price\nBeer,cheap\nBeer,1\n", "line 2: 'cheap' is not an amount of EUR"),
@@ -71,19 +68,19 @@ def test_list_is_read_as_spreadsheets_save_it(text: str, encoding: str) -> None:
         ("product,price\n" + "".join(f"{n},1\n" for n in range(PRODUCTS_MAX + 1)), f"limit is {PRODUCTS_MAX}"),
     ],
 )
-def test_mistakes_are_named_with_their_lines_and_nothing_is_published(text: str, said: str) -> None:
+def test_errors_have_line_numbers(text, expected):
     with pytest.raises(BadPrices, match=r"Nothing was published") as refused:
         read_prices(text.encode(), EUR)
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
 
 
-def test_product_keeps_its_number_whatever_it_costs_and_no_number_is_used_again() -> None:
+def test_product_numbers_are_stable_and_never_reused():
     before = Catalogue((BEER, WHEAT))
     new = assign_numbers(read_prices(b"product,price\nFries,4\nBEER,7\n", EUR), [before])
     assert [(one.number, one.name, one.price_minor) for one in new] == [(3, "Fries", 400), (1, "BEER", 700)]
 
 
-def test_every_bar_sells_by_one_of_two_lists_that_were_published_at_once_until_somebody_picks() -> None:
+def test_concurrent_price_lists_converge():
     first, second, reader = (
         LogWriter(VENUE.device(name, role), Lane.CONTROL)
         for name, role in (("Ann", Role.MANAGER), ("Bob", Role.MANAGER), ("bar", Role.READER))
@@ -109,10 +106,10 @@ Lemonade;3,20;10;5,5;Cup;;;Drinks
 Cup;2;;;;;;
 Total;16,70;;;;;;
 """
-"""As a festival's office has it: other prices by the hour, deposits by name and by amount, a sum at the end."""
+"""A realistic list: timed prices, deposits by name and by amount, and a total row."""
 
 
-def test_a_bars_whole_sheet_is_understood() -> None:
+def test_optional_columns():
     beer, bottle, lemonade, cup, deposit = assign_numbers(read_prices(BAR.encode(), EUR), [])
     assert (beer.staff_minor, beer.deposit, beer.price_at(12 * 60), beer.price_at(30)) == (325, cup.number, 650, 500)
     assert (lemonade.rate, lemonade.away_rate, lemonade.deposit) == (1000, 550, cup.number)
@@ -129,7 +126,7 @@ def test_a_bars_whole_sheet_is_understood() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("product,price,deposit\nBeer,1,Glass\n", "line 2: the deposit 'Glass' is neither an amount nor a product"),
         ("product,price,25:00-26:00\nBeer,1,1\n", "is not a time range like 17:00-18:30"),
@@ -137,12 +134,12 @@ def test_a_bars_whole_sheet_is_understood() -> None:
         ("product,price,17-18\nBeer,1,cheap\n", "line 2: 'cheap' is not an amount"),
     ],
 )
-def test_mistakes_in_what_a_bar_wants_besides_are_named(text: str, said: str) -> None:
-    with pytest.raises(BadPrices, match=re.escape(said)):
+def test_optional_column_errors(text, expected):
+    with pytest.raises(BadPrices, match=re.escape(expected)):
         read_prices(text.encode(), EUR)
 
 
-def test_cups_go_out_and_come_back_in_one_order_with_one_sum() -> None:
+def test_cups_go_out_and_come_back_in_one_order_with_one_sum():
     prices = selling(*assign_numbers(read_prices(BAR.encode(), EUR), []))
     order = parse_order("2 beer, lemonade, 4 cup back, tip 1", prices, EUR, 12 * 60)
     assert order.summary == "2 Beer 50 cl, 1 Lemonade, 4 Cup back"
@@ -160,10 +157,10 @@ def test_cups_go_out_and_come_back_in_one_order_with_one_sum() -> None:
         parse_order("1 beer back", prices)
 
 
-def test_an_order_says_why_somebody_pays_less_and_keeps_the_hour_that_it_was_begun_in() -> None:
+def test_discounts_and_timed_prices():
     prices = selling(*assign_numbers(read_prices(BAR.encode(), EUR), []))
 
-    def goods(typed: str, minute: int = 0) -> tuple[int, int, DiscountReason, int | None]:
+    def goods(typed, minute=0):
         line = parse_order(typed, prices, EUR, minute).to_order(0).lines[0]
         return line.gross_minor, line.discount_minor, DiscountReason(line.reason), line.rate
 
@@ -195,17 +192,17 @@ def test_an_order_says_why_somebody_pays_less_and_keeps_the_hour_that_it_was_beg
         [1, [], [[1, "Beer", "", 650, None], [1, "Fries", "", 1, None]]],
     ],
 )
-def test_list_that_breaks_a_rule_is_invalid(body: list[object]) -> None:
+def test_list_that_breaks_a_rule_is_invalid(body):
     with pytest.raises(PeerError):
-        decode_catalogue(encode(body))  # type: ignore[arg-type]
+        decode_catalogue(encode(body))
 
 
-def test_vat_is_that_of_the_worked_example_and_sums_are_exact() -> None:
+def test_vat_is_that_of_the_worked_example_and_sums_are_exact():
     assert net_amounts([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)]) == [292, 292, 291, 291, 395]
     assert net_amounts([(650, 2000), (-435, 1000), (100, None)]) == [542, -395, None]
-    chance = random.Random(3)
+    rng = random.Random(3)
     for _ in range(500):
-        lines = [(chance.randint(1, 5000), chance.choice((550, 1000, 2000))) for _ in range(chance.randint(1, 9))]
+        lines = [(rng.randint(1, 5000), rng.choice((550, 1000, 2000))) for _ in range(rng.randint(1, 9))]
         found = net_amounts(lines)
         for rate in {rate for _, rate in lines}:
             places = [at for at, (_, one) in enumerate(lines) if one == rate]
@@ -213,14 +210,14 @@ def test_vat_is_that_of_the_worked_example_and_sums_are_exact() -> None:
             assert all(abs((found[at] or 0) - net_amount(lines[at][0], rate)) <= 1 for at in places)
 
 
-def selling(*products: Product) -> CatalogueView:
+def selling(*products):
     office = LogWriter(VENUE.device("Ann", Role.MANAGER), Lane.CONTROL)
     office.append(Kind.CATALOGUE, Catalogue(products).encode())
     return views_of(office).catalogue
 
 
 @pytest.mark.parametrize(
-    ("typed", "said"),
+    ("typed", "expected"),
     [
         ("2 beer, fries", "2 Beer, 1 Fries"),
         ("beer, fr, 2x beer", "3 Beer, 1 Fries"),
@@ -228,22 +225,22 @@ def selling(*products: Product) -> CatalogueView:
         ("3 #2, 1 #3", "3 Wheat beer, 1 Fries"),
     ],
 )
-def test_order_is_understood_as_people_type_it(typed: str, said: str) -> None:
+def test_order_notations(typed, expected):
     order = parse_order(typed, selling(BEER, WHEAT, FRIES))
-    assert order.summary == said
+    assert order.summary == expected
     lines = order.to_order(0).lines
     assert sum(line.gross_minor for line in lines) == order.total_minor
     assert [line.net_minor for line in lines] == net_amounts([(line.gross_minor, line.rate) for line in lines])
 
 
-def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw() -> None:
+def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw():
     prices = selling(BEER, WHEAT, FRIES)
-    for typed, said in (
+    for typed, expected in (
         ("ee", "may be Beer, Wheat beer"),
         ("wine", "not on the price list"),
         ("", "say what is ordered"),
     ):
-        with pytest.raises(LocalError, match=said):
+        with pytest.raises(LocalError, match=expected):
             parse_order(typed, prices)
     with pytest.raises(LocalError, match="not sold any more"):
         parse_order("1 #7", prices)
