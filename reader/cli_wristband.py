@@ -83,7 +83,7 @@ def new(file: Path, serial: str | None, chip: str) -> None:
     """Create a blank wristband image."""
     with exit_on_error():
         if file.exists():
-            raise BadImage(f"{file} already exists and will not be overwritten: choose another file")
+            raise BadImage(f"{file} already exists: choose another file for the new wristband")
         save_image(file, blank_image(_parse_serial(serial), Chip(chip)))
 
 

@@ -33,7 +33,6 @@ class RegisterFiscalStatus:
 
     @property
     def line(self) -> str:
-        """The status as a line of text."""
         waits = f", {self.waiting} wait, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
         left = f", {self.left} for the accountant" if self.left else ""
         missing = f". {self.missing} of its logs are incomplete: let a gateway forward them" if self.missing else ""

@@ -71,14 +71,14 @@ def check_request(request: Request, hosts: Collection[str], scheme: str = "http"
     """Check a request's host, method, path and origin. `hosts` are the accepted `Host` values."""
     host = request.headers.get("host", "")
     if host not in hosts:
-        return RequestRejection(421, "this address is for this machine's own browser")
+        return RequestRejection(421, "this address is only for a browser on this machine")
     if request.method != "GET" and (request.method, request.path) != ("POST", TABLETS_PATH):
         return RequestRejection(405, "this method is not allowed")
     if request.path != LIVE_PATH:
         known = {*FILES, *STYLESHEET, *JSON_PATHS, CATALOGUE_PATH}
         return None if request.path in known else RequestRejection(404, "there is no such page")
     if request.headers.get("upgrade", "").lower() != "websocket":
-        return RequestRejection(426, "this is a WebSocket")
+        return RequestRejection(426, "WebSocket upgrade required")
     if request.headers.get("origin") != f"{scheme}://{host}":
         return RequestRejection(403, "pages from another origin may not connect to this reader")
     return None

@@ -133,7 +133,7 @@ async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint
 def _load_or_create_key(path: Path) -> str:
     if not path.exists():
         write_new_file(path, secrets.token_urlsafe(KEY_BYTES).encode("ascii"), private=True)
-    return read_private_file(path, bytes_max=64, meaning="the key of the screen").decode("ascii", "replace").strip()
+    return read_private_file(path, bytes_max=64, meaning="the screen key").decode("ascii", "replace").strip()
 
 
 class PageServer:
@@ -202,7 +202,7 @@ class PageServer:
 
     async def _respond_with_json(self, request: Request) -> Response:
         if request.path != page_protocol.PRICES_PATH and not self._endpoint.accepts(page_protocol.request_key(request)):
-            return error_response(HTTPStatus.FORBIDDEN, "this is for the reader's own page")
+            return error_response(HTTPStatus.FORBIDDEN, "only the reader's own page may connect")
         if request.path == page_protocol.TABLETS_PATH:
             return self._manage_tablets(request.body)
         info = self._info
@@ -219,7 +219,9 @@ class PageServer:
     def _manage_tablets(self, command: bytes) -> Response:
         """List the paired tablets, after an optional command: `in` creates a QR code, and `out 3` unpairs tablet 3."""
         if self._tablets is None:
-            return error_response(HTTPStatus.FORBIDDEN, "tablets are let in on the bar's own screen, with --tablets")
+            return error_response(
+                HTTPStatus.FORBIDDEN, "tablets can only be paired on the bar's own screen, with --tablets"
+            )
         qr = ""
         match command.split():
             case [b"in"]:

@@ -88,7 +88,7 @@ class TabletEndpoint:
     def invite(self) -> str:
         """Return an SVG QR code that pairs one tablet, invalidating the previous code."""
         if len(self._tablets) >= SCREEN_TABLETS_MAX:
-            raise LocalError(f"{SCREEN_TABLETS_MAX} tablets are let in already: throw one out first")
+            raise LocalError(f"{SCREEN_TABLETS_MAX} tablets are already paired: unpair one first")
         secret = secrets.token_urlsafe(KEY_BYTES)
         self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX
         return qr_svg(f"{self._address}#{secret}")
@@ -159,7 +159,7 @@ def _key_file_name(number: int) -> str:
 
 def _load_tablets(directory: Path) -> Iterator[Tablet]:
     for path in directory.glob(_key_file_name(0).replace("0", "*")):
-        text = read_private_file(path, bytes_max=200, meaning="the key of a tablet").decode("ascii", "replace")
+        text = read_private_file(path, bytes_max=200, meaning="a tablet key").decode("ascii", "replace")
         digest, _, since = text.partition(" ")
         with suppress(ValueError):  # A corrupt file pairs nothing.
             yield Tablet(int(path.stem.removeprefix("tablet-")), bytes.fromhex(digest), since)

@@ -132,7 +132,7 @@ class TerminalView:
     def __init__(self, live: LiveScreen) -> None:
         """Raise :class:`NoTerminal` if the process has no terminal."""
         if not (sys.stdout.isatty() and sys.stdin.isatty()):
-            raise NoTerminal("--view fills the terminal that it is started in, and there is none; nothing was started")
+            raise NoTerminal("--view requires a terminal; nothing was started")
         self._live = live
         self._console = Console(force_terminal=True)
         self._size = os.terminal_size((0, 0))

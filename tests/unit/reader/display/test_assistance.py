@@ -16,19 +16,14 @@ from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, Chip, Counter, World, reds
 
 
-@pytest.fixture
-def world() -> World:
-    return World()
-
-
 def copied(world: World) -> Chip:
     """EUR 20.00; its owner paid 1.00 at bar A, and the copy 2.00 and 4.00 at bar B. The bars have met since."""
-    chip, apart = world.chip(2000), WristbandsView()
-    world.fold(world._bank_log, 0, apart)
-    copy, here, there = chip.clone(), world.counter("bar A"), world.counter("bar B", view=apart)
-    for counter, one, amount in ((here, chip, 100), (there, copy, 200), (there, copy, 400)):
+    chip, partitioned = world.chip(2000), WristbandsView()
+    world.fold(world._bank_log, 0, partitioned)
+    copy, here, there = chip.clone(), world.counter("bar A"), world.counter("bar B", view=partitioned)
+    for counter, band, amount in ((here, chip, 100), (there, copy, 200), (there, copy, 400)):
         counter.sale(amount)
-        counter.hold(one)
+        counter.hold(band)
     world.fold(there.log, 0)
     return chip
 
@@ -39,24 +34,22 @@ def refused(counter: Counter, chip: Chip) -> Red:
 
 
 @pytest.mark.proves("C3")
-def test_a_till_shows_whose_money_is_left_and_what_was_paid_on_each_side(world: World) -> None:
+def test_till_shows_the_balance_and_both_branches_of_a_double_spend(world):
     chip = copied(world)
     red, number = refused(world.counter("till"), chip), wristband_number(chip.card)
     assert red.refusal.reason is DeclineReason.HELD
-    said = lines.format_line(red, EUR).splitlines()[1:]
-    assert said[0].strip().startswith(f"Wristband {number} has EUR 13.00 in its account. It was copied")
-    assert [line.split("  ")[-1] for line in said[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
-    assert "'reissue not 1'" in said[3]
+    rows = lines.format_line(red, EUR).splitlines()[1:]
+    assert rows[0].strip().startswith(f"Wristband {number} has EUR 13.00 in its account. It was copied")
+    assert [line.split("  ")[-1] for line in rows[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
+    assert "'reissue not 1'" in rows[3]
     event, fields = lines.fields(red)
     assert (event, fields["wristband"], fields["account_minor"]) == ("objection", number, 1300)
     assert fields["offers"] == [f"reissue {number} not 1", f"reissue {number} not 2", f"reissue {number}"]
-    assert [[line["change_minor"] for line in side] for side in json.loads(json.dumps(fields["sides"]))] == [
-        [-100],
-        [-200, -400],
-    ]
+    sides = json.loads(json.dumps(fields["sides"]))
+    assert [[line["change_minor"] for line in side] for side in sides] == [[-100], [-200, -400]]
 
 
-def test_its_page_has_a_button_for_each_answer(world: World) -> None:
+def test_panel_has_a_button_for_each_option(world):
     chip = copied(world)
     number = wristband_number(chip.card)
     shown = transient_panel(refused(world.counter("till"), chip), EUR)
@@ -67,7 +60,7 @@ def test_its_page_has_a_button_for_each_answer(world: World) -> None:
     )
 
 
-def test_an_older_state_has_its_money_moved_and_no_side_to_choose(world: World) -> None:
+def test_outdated_wristband_offers_a_plain_reissue(world):
     chip = world.chip(2000)
     older, till = chip.clone(), world.counter("till")
     till.sale(650)
@@ -78,7 +71,7 @@ def test_an_older_state_has_its_money_moved_and_no_side_to_choose(world: World) 
     assert "Type 'reissue' for EUR 13.50 onto a new wristband." in lines.format_line(red, EUR)
 
 
-def test_a_wristband_that_a_phone_wrote_over_has_its_money_moved_too(world: World) -> None:
+def test_overwritten_wristband_offers_a_plain_reissue(world):
     chip, till = world.chip(2000), world.counter("till")
     chip.slots[:] = [b"\x07" * len(slot) for slot in chip.slots]
     red = refused(till, chip)
@@ -86,7 +79,7 @@ def test_a_wristband_that_a_phone_wrote_over_has_its_money_moved_too(world: Worl
     assert lines.fields(red)[1]["offers"] == [f"reissue {wristband_number(chip.card)}"]
 
 
-def test_a_bar_that_moves_no_accounts_shows_the_number_and_offers_nothing(world: World) -> None:
+def test_reader_without_the_till_role_offers_no_reissue(world):
     chip = copied(world)
     red = refused(world.counter("bar C", Role.READER), chip)
     fields = lines.fields(red)[1]

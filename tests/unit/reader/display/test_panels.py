@@ -19,7 +19,7 @@ from reader.screen.command_parser import parse_command
 from reader.screen.live import PAINT_S_MAX, LiveScreen
 from reader.screen.terminal_view import draw
 from reader.tap.commands import NewOrder
-from reader.tap.events import Amber, AnyNotice, CommitEntry, Screen, Show
+from reader.tap.events import Amber, CommitEntry, Screen, Show
 from reader.tap.venue_views import NO_CURRENCY
 from tests.counter import EUR, Counter, World
 from tests.unit.tap_scenarios import ALL_NOTICES
@@ -44,7 +44,7 @@ class Bar:
             lambda tap_id, at_us: self.painted.append((tap_id, at_us)),
         )
 
-    def sees(self, screens: list[Screen]) -> ScreenState:
+    def show(self, screens: list[Screen]) -> ScreenState:
         for screen in screens:
             self.live.show(screen, {})
         return self.live.current()
@@ -55,35 +55,30 @@ class Bar:
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
-
-
-@pytest.fixture
 def bar(world: World) -> Bar:
     return Bar(world.counter("Bar A"))
 
 
-def ring(bar: Bar, amount_minor: int, operation: Operation = Operation.SALE) -> Panel:
+def enter_order(bar: Bar, amount_minor: int, operation: Operation = Operation.SALE) -> Panel:
     before = len(bar.counter.screens)
     bar.counter.ring(operation, amount_minor)
-    return bar.sees(bar.counter.screens[before:]).panel
+    return bar.show(bar.counter.screens[before:]).panel
 
 
-def test_order_waits_with_its_amount_until_it_is_cancelled(bar: Bar) -> None:
-    asked = ring(bar, 650)
-    assert (asked.light, asked.title, asked.amount) == (Light.PLAIN, "TO PAY", "EUR 6.50")
-    assert asked.choices == (Choice.CANCEL,)
-    assert bar.later(3600) == asked
-    cancelled = bar.sees(bar.counter.cancel()).panel
+def test_order_waits_with_its_amount_until_it_is_cancelled(bar):
+    prompt = enter_order(bar, 650)
+    assert (prompt.light, prompt.title, prompt.amount) == (Light.PLAIN, "TO PAY", "EUR 6.50")
+    assert prompt.choices == (Choice.CANCEL,)
+    assert bar.later(3600) == prompt
+    cancelled = bar.show(bar.counter.cancel()).panel
     assert (cancelled.title, cancelled.attendee) == ("CANCELLED", "Nothing was charged.")
     assert bar.later(6).choices == BOTH
 
 
 @pytest.mark.proves("S2.17")
-def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_order(world: World, bar: Bar) -> None:
-    ring(bar, 650)
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_order(world, bar):
+    enter_order(bar, 650)
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
     assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50 on your wristband.")
     offered = (*BOTH, Choice.VOID, Choice.RECEIPT)
@@ -94,84 +89,87 @@ def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_
 
 
 @pytest.mark.proves("S2.17")
-def test_declined_is_red_with_a_reason_for_both_and_another_tone(world: World, bar: Bar) -> None:
-    ring(bar, 3000)
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+def test_declined_is_red_with_a_reason_for_both_and_another_tone(world, bar):
+    enter_order(bar, 3000)
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.RED, "DECLINED", Sound.DECLINED)
     assert (shown.panel.amount, shown.panel.staff) == ("EUR 30.00", "Do not serve.")
     assert "Nothing was charged" in shown.panel.attendee
 
 
-def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world: World, bar: Bar) -> None:
+def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world, bar):
     chip = world.chip(2000)
-    ring(bar, 650)
-    shown = bar.sees(bar.counter.hold(chip, torn_after=50))
+    enter_order(bar, 650)
+    shown = bar.show(bar.counter.hold(chip, torn_after=50))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, "HOLD AGAIN", Sound.HOLD_AGAIN)
-    other = bar.sees(bar.counter.hold(world.chip(2000))).panel
+    other = bar.show(bar.counter.hold(world.chip(2000))).panel
     assert (other.title, other.choices) == ("OTHER WRISTBAND", (Choice.CANCEL,))
     assert bar.later(60) == shown.panel, "what is unfinished stays on the screen"
-    assert bar.sees(bar.counter.hold(chip)).panel.title == "PAID"
+    assert bar.show(bar.counter.hold(chip)).panel.title == "PAID"
 
 
-def test_paid_before_a_restart_stays_until_somebody_says_served(world: World, bar: Bar) -> None:
-    ring(bar, 650)
+def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
+    enter_order(bar, 650)
     bar.counter.hold(world.chip(2000), killed_before=Show)
-    paid = bar.sees(bar.counter.restart()).panel
+    paid = bar.show(bar.counter.restart()).panel
     assert (paid.light, paid.title, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
     assert paid.choices == (Choice.SERVED, *BOTH) and "not charged again" in paid.staff
-    assert ring(bar, 300).title == "TO PAY"
-    bar.sees(bar.counter.cancel())
+    assert enter_order(bar, 300).title == "TO PAY"
+    bar.show(bar.counter.cancel())
     assert bar.later(60) == paid
-    bar.sees(bar.counter.served())
+    bar.show(bar.counter.served())
     assert bar.later(60).title == "READY"
 
 
-def test_wristband_used_since_asks_staff_whether_the_goods_were_handed_out(world: World, bar: Bar) -> None:
+@pytest.mark.parametrize(("operation", "title"), [(Operation.SALE, "SERVED?"), (Operation.TOP_UP, "CASH?")])
+def test_wristband_used_since_asks_staff_about_the_goods_or_the_cash(world, bar, operation, title):
     chip, elsewhere = world.chip(2000), world.counter("Bar B")
-    ring(bar, 650)
+    enter_order(bar, 650, operation)
     bar.counter.hold(chip, killed_before=CommitEntry)
     elsewhere.sale(100)
     elsewhere.hold(chip)
-    bar.sees(bar.counter.restart())
-    asked = bar.sees(bar.counter.hold(chip)).panel
-    assert (asked.light, asked.title, asked.choices) == (Light.AMBER, "SERVED?", (Choice.SERVED, Choice.NOT_SERVED))
-    assert bar.sees(bar.counter.not_served()).panel.title == "GIVEN BACK"
+    bar.show(bar.counter.restart())
+    prompt = bar.show(bar.counter.hold(chip)).panel
+    assert (prompt.light, prompt.title, prompt.choices) == (Light.AMBER, title, (Choice.SERVED, Choice.NOT_SERVED))
+    assert ("goods" in prompt.staff) is (operation is Operation.SALE)
+    if operation is Operation.SALE:
+        assert bar.show(bar.counter.not_served()).panel.title == "GIVEN BACK"
 
 
-def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world: World, bar: Bar) -> None:
-    ring(bar, 650)
-    bar.sees(bar.counter.hold(world.chip(2000)))
+def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world, bar):
+    enter_order(bar, 650)
+    bar.show(bar.counter.hold(world.chip(2000)))
     bar.live.show_foreign_tag("A phone is on the reader")
-    assert bar.sees(bar.counter.cancel()).panel.title == "PAID"
+    assert bar.show(bar.counter.cancel()).panel.title == "PAID"
     bar.seconds += 5
-    assert bar.sees(bar.counter.cancel()).panel.title == "NO ORDER"
+    assert bar.show(bar.counter.cancel()).panel.title == "NO ORDER"
 
 
-def test_wristband_without_an_order_shows_its_balance(world: World, bar: Bar) -> None:
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+def test_wristband_without_an_order_shows_its_balance(world, bar):
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.title, shown.panel.amount, shown.sound) == ("BALANCE", "EUR 20.00", None)
 
 
-def test_till_offers_what_its_role_allows_and_a_bar_only_sells() -> None:
+def test_till_offers_what_its_role_allows_and_a_bar_only_sells():
     assert allowed_choices(frozenset({Role.READER})) == (Choice.SALE,)
     assert set(allowed_choices(frozenset({Role.TILL}))) == {Choice.TOP_UP, *RARE_CHOICES}
     assert allowed_choices(frozenset({Role.COURIER, Role.MANAGER})) == ()
 
 
-def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing() -> None:
+def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing():
     assert parse_command("issue", EUR) == parse_command("issue 0", EUR) == NewOrder(Operation.ISSUE, 0)
     assert parse_command("issue 20", EUR) == NewOrder(Operation.ISSUE, 2000)
     with pytest.raises(LocalError, match="'20 now' is not an amount"):
         parse_command("issue 20 now", EUR)
 
 
-def test_correction_is_for_the_wristband_that_was_looked_at(bar: Bar) -> None:
+def test_correction_is_for_the_wristband_that_was_looked_at(bar):
     bar.counter.ring(Operation.REISSUE, 2000, bytes(42), b"wristbnd")
-    asked = bar.live.current().panel
-    assert (asked.title, asked.amount) == ("TO CORRECT", "EUR 20.00") and "no other" in asked.staff
+    prompt = bar.live.current().panel
+    assert (prompt.title, prompt.amount) == ("TO CORRECT", "EUR 20.00") and "no other" in prompt.staff
 
 
-def test_terminal_lists_what_is_typed_at_a_till_above_what_is_typed_all_night(world: World) -> None:
+def test_terminal_lists_till_commands_if_there_is_room(world):
     machine = world.counter("till").machine
     live = LiveScreen(
         lambda: machine, lambda: EUR, lambda: allowed_choices(frozenset({Role.READER, Role.TILL})), lambda: 0
@@ -184,66 +182,53 @@ def test_terminal_lists_what_is_typed_at_a_till_above_what_is_typed_all_night(wo
         assert ("refund 3.00   payout   correct   issue   reissue 3f9a-77c2" in rows[-2]) is listed
 
 
-def test_question_about_a_top_up_is_about_cash_and_not_about_goods(world: World, bar: Bar) -> None:
-    chip, elsewhere = world.chip(2000), world.counter("Bar B")
-    ring(bar, 1000, Operation.TOP_UP)
-    bar.counter.hold(chip, killed_before=CommitEntry)
-    elsewhere.sale(100)
-    elsewhere.hold(chip)
-    bar.sees(bar.counter.restart())
-    asked = bar.sees(bar.counter.hold(chip)).panel
-    assert (asked.title, asked.choices) == ("CASH?", (Choice.SERVED, Choice.NOT_SERVED)) and "goods" not in asked.staff
-
-
-def test_refund_done_before_a_restart_is_not_to_be_served(world: World, bar: Bar) -> None:
-    ring(bar, 150, Operation.REFUND)
+def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):
+    enter_order(bar, 150, Operation.REFUND)
     bar.counter.hold(world.chip(2000), killed_before=Show)
-    done = bar.sees(bar.counter.restart()).panel
+    done = bar.show(bar.counter.restart()).panel
     assert (done.title, done.amount) == ("DONE BEFORE", "EUR 1.50") and "not done again" in done.staff
 
 
-def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world: World, bar: Bar) -> None:
-    assert (ring(bar, 0, Operation.ISSUE).title, bar.live.current().panel.amount) == ("NEW WRISTBAND", "")
-    shown = bar.sees(bar.counter.hold(world.chip(0)))
+def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar):
+    assert (enter_order(bar, 0, Operation.ISSUE).title, bar.live.current().panel.amount) == ("NEW WRISTBAND", "")
+    shown = bar.show(bar.counter.hold(world.chip(0)))
     assert (shown.panel.title, shown.panel.amount) == ("READY TO USE", "")
     bar.later(5)
     assert bar.live.current().last == "READY TO USE"
 
 
-def test_device_without_a_venue_document_says_so_and_offers_no_order(bar: Bar) -> None:
+def test_device_without_a_venue_document_says_so_and_offers_no_order(bar):
     live = LiveScreen(lambda: bar.counter.machine, lambda: NO_CURRENCY, lambda: BOTH, lambda: 0)
     assert live.current().panel.title == "NOT READY" and live.current().panel.choices == ()
 
 
 @pytest.mark.parametrize("notice", ALL_NOTICES, ids=lambda notice: notice.value)
-def test_every_notice_has_words_of_its_own(notice: AnyNotice) -> None:
+def test_every_notice_has_words_of_its_own(notice):
     assert notice_style(notice).staff
     shown = transient_panel(Amber(notice, b"t", Operation.SALE, 650), EUR)
     assert shown is None or (shown[0].title and "{" not in shown[0].staff)
 
 
-def test_painted_is_told_once_for_the_tap_that_is_on_the_screen(world: World, bar: Bar) -> None:
-    ring(bar, 650)
+def test_paint_is_reported_once_for_the_displayed_tap(world, bar):
+    enter_order(bar, 650)
     armed = bar.live.number
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     bar.seconds += 0.012
     for number, ago_us in ((armed, 0), (shown.number, 4000), (shown.number, 0)):
         bar.live.on_painted(number, ago_us)
     assert bar.painted == [(bar.counter.taps[-1], 100_008_000)]
 
 
-def test_no_page_can_claim_to_have_painted_before_there_was_anything_to_paint(world: World, bar: Bar) -> None:
-    ring(bar, 650)
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+def test_paint_time_is_clamped_to_the_display_time(world, bar):
+    enter_order(bar, 650)
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     bar.live.on_painted(shown.number, 10**12)
     assert bar.painted[0][1] == 100_000_000
 
 
-async def test_others_wait_for_the_page_that_paints_a_verdict_and_for_nobody_else(
-    world: World, bar: Bar, autojump_clock: trio.testing.MockClock
-) -> None:
-    ring(bar, 650)
-    shown = bar.sees(bar.counter.hold(world.chip(2000)))
+async def test_wait_painted_waits_only_for_pages_that_report_paints(world, bar, autojump_clock):
+    enter_order(bar, 650)
+    shown = bar.show(bar.counter.hold(world.chip(2000)))
     began = trio.current_time()
     await bar.live.wait_painted()
     assert trio.current_time() == began, "no page looks"
@@ -262,12 +247,12 @@ async def test_others_wait_for_the_page_that_paints_a_verdict_and_for_nobody_els
     await terminal.aclose()
 
 
-async def test_viewer_that_was_away_sees_what_is_true_now_and_nothing_that_is_over(world: World, bar: Bar) -> None:
+async def test_slow_viewer_gets_only_the_current_state(world, bar):
     viewer = bar.live.follow()
     assert (await anext(viewer)).panel.title == "READY"
     for amount in (100, 200, 300):
-        ring(bar, amount)
-        bar.sees(bar.counter.hold(world.chip(2000)))
+        enter_order(bar, amount)
+        bar.show(bar.counter.hold(world.chip(2000)))
     shown = await anext(viewer)
     assert (shown.panel.title, shown.panel.amount) == ("PAID", "EUR 3.00")
     await viewer.aclose()

@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -27,20 +27,11 @@ from mesh.messages import _, message_of
 from mesh.views.register.day import add_entry
 from mesh.views.register.z_report import z_report_lines as report_lines
 from mesh.views.wristbands.number import find_wristband
+from reader.display import translation
 from reader.display.lines import notice_text
 from reader.display.panel_parts import Choice, Panel
 from reader.display.panels import steady_panel, transient_panel
 from reader.display.payment_panels import settled_panel
-from reader.display.translation import (
-    ENGLISH,
-    BadTranslation,
-    Translator,
-    export_po,
-    load_translator,
-    message_ids,
-    parse_translation,
-    toml_template,
-)
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, summarise
 from reader.register.receipt import ReceiptHeading, build_receipt
 from reader.tap.events import Amber, OrderSettled, TapNotice
@@ -73,9 +64,9 @@ def pseudo_translate(template: str) -> str:
 
 
 @cache
-def foreign() -> Translator:
-    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in tomllib.loads(toml_template()))
-    return parse_translation("\n".join(rows), "pseudo.toml")
+def foreign() -> translation.Translator:
+    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in tomllib.loads(translation.toml_template()))
+    return translation.parse_translation("\n".join(rows), "pseudo.toml")
 
 
 def english_left(text: str) -> str:
@@ -83,19 +74,21 @@ def english_left(text: str) -> str:
 
 
 @cache
-def german_texts() -> Translator:
-    return load_translator("german.toml", GERMAN)
+def german_texts() -> translation.Translator:
+    return translation.load_translator("german.toml", GERMAN)
 
 
 def texts_of(panel: Panel) -> Iterator[str]:
     yield from (panel.title, panel.attendee, panel.staff, *(name for name, _ in panel.offers))
 
 
-def test_template_is_current() -> None:
-    assert set(message_ids()) == {message.id for message in tool.extract() if message.id}, "run: python -m tools.texts"
+def test_template_is_current():
+    assert set(translation.message_ids()) == {message.id for message in tool.extract() if message.id}, (
+        "run: python -m tools.texts"
+    )
 
 
-def test_messages_are_extractable_literals_with_plain_placeholders() -> None:
+def test_messages_are_extractable_literals_with_plain_placeholders():
     """Babel misses `_()` inside f-strings on Python 3.11, which would leave a message silently untranslated."""
     for path in tool.python_sources():
         for node in ast.walk(ast.parse(path.read_text("utf-8"))):
@@ -105,22 +98,22 @@ def test_messages_are_extractable_literals_with_plain_placeholders() -> None:
                 assert re.fullmatch(r"([^{}]|\{[a-z_]+\})+", ast.literal_eval(node.args[0])), f"{path}:{node.lineno}"
 
 
-def test_english_start_up_does_not_import_babel() -> None:
+def test_english_start_up_does_not_import_babel():
     script = "import sys, reader.cli, reader.program.run; sys.exit('babel' in sys.modules)"
     subprocess.run([sys.executable, "-c", script], cwd=tool.TREE, check=True)
 
 
-def test_every_displayed_key_of_the_released_german_file_is_still_used() -> None:
+def test_every_displayed_key_of_the_released_german_file_is_still_used():
     data = (GERMAN / "german.toml").read_bytes()
     assert hashlib.sha256(data).hexdigest().startswith("ce599383be1d37ed"), "this is the file of release 68aeeda"
-    unused = tomllib.loads(data.decode()).keys() - tomllib.loads(toml_template()).keys()
+    unused = tomllib.loads(data.decode()).keys() - tomllib.loads(translation.toml_template()).keys()
     never_displayed = Path(__file__).with_name("unused_toml_keys.txt").read_text("utf-8").splitlines()[1:]
     assert unused == set(never_displayed), "list a reworded sentence in reader/display/reworded.toml"
 
 
-def test_reworded_sentences_keep_their_toml_keys() -> None:
+def test_reworded_sentences_keep_their_toml_keys():
     reworded = tomllib.loads((tool.TREE / "reader/display/reworded.toml").read_text("utf-8"))
-    ids = message_ids()
+    ids = translation.message_ids()
     for current, original in reworded.items():
         assert any(current in message_id for message_id in ids), current
         assert set(re.findall(r"\{\w+\}", original)) <= set(re.findall(r"\{\w+\}", current))
@@ -128,18 +121,18 @@ def test_reworded_sentences_keep_their_toml_keys() -> None:
     assert "connect it" in panel.staff and german_texts().translate(panel.staff).startswith("Dieses Gerät kennt")
 
 
-def test_toml_converts_to_po_without_loss() -> None:
-    for translator in (german_texts(), foreign(), ENGLISH):
-        assert parse_translation(export_po(translator), "de.po") == translator
+def test_toml_converts_to_po_without_loss():
+    for translator in (german_texts(), foreign(), translation.ENGLISH):
+        assert translation.parse_translation(translation.export_po(translator), "de.po") == translator
 
 
-def test_fuzzy_and_empty_po_entries_stay_english() -> None:
+def test_fuzzy_and_empty_po_entries_stay_english():
     po = '#, fuzzy\nmsgid "PAID"\nmsgstr "X"\n\nmsgid "DONE"\nmsgstr ""\n\nmsgid "READY"\r\nmsgstr "{{5%}}"\r\n'
-    translate = parse_translation(po, "de.po").translate
+    translate = translation.parse_translation(po, "de.po").translate
     assert [translate(text) for text in (_("PAID"), _("DONE"), _("READY"))] == ["PAID", "DONE", "{5%}"]
 
 
-def test_errors_from_below_the_reader_are_translated() -> None:
+def test_errors_from_below_the_reader_are_translated():
     for fail in (lambda: EUR.parse("1.2.3"), lambda: EUR.parse("1,000"), lambda: find_wristband("1", [])):
         with pytest.raises(LocalError) as raised:
             fail()
@@ -155,7 +148,7 @@ def shown_by(counters: list[Counter]) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("operation", [None, *Operation])
-def test_no_notice_stays_english_by_accident(operation: Operation | None) -> None:
+def test_no_notice_stays_english_by_accident(operation):
     for notice in ALL_NOTICES:
         for order in (None, PART_PAID):
             screen = Amber(notice, b"", operation, 650, order=order)
@@ -165,7 +158,7 @@ def test_no_notice_stays_english_by_accident(operation: Operation | None) -> Non
                 assert not english_left(text), f"{notice}: {text}"
 
 
-def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch):
     assert MODULES, "each adds its scenarios when it is imported"
     counters: list[Counter] = []
     make = World.counter
@@ -175,25 +168,25 @@ def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch: pyte
         return counters[-1]
 
     monkeypatch.setattr(World, "counter", counter)
-    for one in SCENARIOS:
+    for scenario in SCENARIOS:
         world = World()
-        one(world, world.counter("bar A"))
+        scenario(world, world.counter("bar A"))
     wrong = {text: left for text in shown_by(counters) if (left := english_left(text))}
     assert not wrong, "\n".join(f"{left}: {text}" for text, left in wrong.items())
 
 
 @pytest.mark.parametrize("language", [foreign, german_texts])
-def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Callable[[], Translator]) -> None:
-    say = language().translate
+def test_reports_and_receipts_are_translated_and_keep_their_columns(language):
+    translate = language().translate
     register, day = worked_example()
     register.says(TillAction.CLOSE, 8250, closing=day.closing)
     add_entry(day, register.entries[-1])
-    english, report = list(report_lines(day, HEADING, EUR)), "\n".join(report_lines(day, HEADING, EUR, say))
+    english, report = list(report_lines(day, HEADING, EUR)), "\n".join(report_lines(day, HEADING, EUR, translate))
     names = {"Main", "stage", "Forest", "bar", "To", "the", "safe"}
     heading = ReceiptHeading("Forest bar", "Forest bar", "22:47", b"1234", offline=True, copy=1)
     cup = OrderLine(LineKind.CUP_OUT, 9, 2, 200, 50, 0, 2000, 350, 292)
     sale = SaleBody(12, bytes(16), replace(SOLD, lines=(*SOLD.lines, cup)), (Tender(PaymentMethod.CASH, 2000, b""),))
-    paper = build_receipt(sale, heading, lambda line: "Card", EUR, translate=say).text(42)
+    paper = build_receipt(sale, heading, lambda line: "Card", EUR, translate=translate).text(42)
     assert "2 " in paper and "Card" in paper, "a product keeps its name"
     if language is foreign:
         left = set(re.findall("[A-Za-z]{2,}", f"{report} {paper}")) - names - {"Card", "EUR"}
@@ -203,7 +196,7 @@ def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Ca
 
 
 @pytest.mark.parametrize("name", ["St. Pauli 0.5", "Card", "Food for dogs", "{items} {0} {", "5% %s", "Welcome back"])
-def test_sentences_are_translated_and_names_are_not(name: str) -> None:
+def test_sentences_are_translated_and_names_are_not(name):
     cup = OrderLine(LineKind.CUP_BACK, 9, -2, 100, 0, 0, None, -200, None)
     content, summary = (
         replace(SOLD, catalogue=bytes(32), lines=(*SOLD.lines, cup)),
@@ -217,14 +210,13 @@ def test_sentences_are_translated_and_names_are_not(name: str) -> None:
         assert german_texts().translate(panel.staff) == f"Wechselgeld EUR 2.00. 1 {name}, 2 Cup zurück ausgeben."
 
 
-def test_nested_messages_are_translated() -> None:
+def test_nested_messages_are_translated():
     text = notice_text(Amber(TapNotice.CANCELLED, b"", Operation.TOP_UP, 2000, order=PART_PAID), EUR)
     german = "Aufladung von EUR 20.00 abgebrochen. Nichts abgebucht. Zurück: EUR 5.00 bar."
     assert german_texts().translate(text) == german
 
 
-def test_german_example_says_all_of_a_common_evening() -> None:
-    """Every text of a bar's evening, from the first top-up to a part in cash and the last sale taken back."""
+def test_german_example_covers_common_operations():
     world = World()
     bar, chip = world.counter("Bar A"), world.chip(500)
     bar.ring(Operation.TOP_UP, 2000)
@@ -254,6 +246,6 @@ def test_german_example_says_all_of_a_common_evening() -> None:
         ('msgid "PAID"\nmsgtsr "BEZAHLT"', "de.po, line 2: invalid PO syntax"),
     ],
 )
-def test_mistake_in_the_file_is_named_with_its_line(text: str, wrong: str) -> None:
-    with pytest.raises(BadTranslation, match=wrong):
-        parse_translation(text, wrong.partition(",")[0])
+def test_mistake_in_the_file_is_named_with_its_line(text, wrong):
+    with pytest.raises(translation.BadTranslation, match=wrong):
+        translation.parse_translation(text, wrong.partition(",")[0])

@@ -18,7 +18,7 @@ from reader.payments.table import HANDLERS
 from reader.screen.command_parser import parse_command
 from reader.tap.events import RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
-from tests.counter import EUR, MAC_KEY, Counter, World, notices
+from tests.counter import EUR, MAC_KEY, Counter, notices
 from tests.unit.reader.tap.test_payment_flow import CASH, order, settled, tenders
 from tests.unit.tap_scenarios import scenario
 
@@ -27,24 +27,26 @@ KEY = b"k" * 16
 FIVE, TEN = make_voucher_number(MAC_KEY, 500, 1), make_voucher_number(MAC_KEY, 1000, 1)
 
 
-def test_voucher_value_verifies_only_with_the_right_key() -> None:
+def redeem(bar: Counter, number: str) -> list[Screen]:
+    return bar.happens(Pay(VOUCHER, reference=number))
+
+
+def test_voucher_value_verifies_only_with_the_right_key():
     vectors = {
         650: "6500-0482-9301-6529-5926",
         1000: "1001-0482-9301-6577-7605",
         50_000_000: "5005-0482-9301-6588-1873",
     }
-    assert {worth: group_digits(make_voucher_number(KEY, worth, 482_930_165)) for worth in vectors} == vectors
-    for worth, number in vectors.items():
-        assert (
-            voucher_value(KEY, strip_separators(number)) == worth
-            and voucher_value(MAC_KEY, strip_separators(number)) is None
-        )
-    for worth in (0, -5, 12_345):
+    assert {value: group_digits(make_voucher_number(KEY, value, 482_930_165)) for value in vectors} == vectors
+    for value, number in vectors.items():
+        assert voucher_value(KEY, strip_separators(number)) == value
+        assert voucher_value(MAC_KEY, strip_separators(number)) is None
+    for value in (0, -5, 12_345):
         with pytest.raises(LocalError):
-            make_voucher_number(KEY, worth, 1)
+            make_voucher_number(KEY, value, 1)
 
 
-def test_one_wrong_digit_or_two_that_changed_places_make_no_other_voucher() -> None:
+def test_wrong_or_transposed_digits_are_detected():
     number = make_voucher_number(KEY, 650, 482_930_165)
     places = range(len(number))
     wrong = {number[:at] + digit + number[at + 1 :] for at in places for digit in "0123456789"}
@@ -53,21 +55,19 @@ def test_one_wrong_digit_or_two_that_changed_places_make_no_other_voucher() -> N
     assert voucher_value(KEY, number[:-1]) is None and voucher_value(KEY, "²" * 20) is None
 
 
-def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
-    for said in (f"voucher {group_digits(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, group_digits(TEN)):
-        assert parse_command(said, EUR) == Pay(VOUCHER, reference=TEN)
+def test_a_voucher_is_typed_in_groups_or_by_a_scanner():
+    for output in (f"voucher {group_digits(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, group_digits(TEN)):
+        assert parse_command(output, EUR) == Pay(VOUCHER, reference=TEN)
     assert parse_command("voucher", EUR) == Pay(VOUCHER)
 
 
 @scenario
-def test_voucher_pays_its_value_and_other_methods_pay_the_rest(world: World, bar: Counter) -> None:
+def test_voucher_pays_its_value_and_other_methods_pay_the_rest(world, bar):
     order(bar, 1300)
-    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [voucher.ALREADY_APPLIED]
+    assert notices(redeem(bar, FIVE)) == [TapNotice.STILL_TO_PAY]
+    assert notices(redeem(bar, FIVE)) == [voucher.ALREADY_APPLIED]
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY], "the power went"
-    assert notices(bar.happens(Pay(VOUCHER, reference=make_voucher_number(MAC_KEY, 500, 2)))) == [
-        TapNotice.STILL_TO_PAY
-    ]
+    assert notices(redeem(bar, make_voucher_number(MAC_KEY, 500, 2))) == [TapNotice.STILL_TO_PAY]
     [paid] = settled(bar.happens(Pay(CASH, 500)))
     assert format_line(paid, EUR).endswith(
         "EUR 5.00 by voucher, EUR 5.00 by voucher, EUR 3.00 in cash; change EUR 2.00"
@@ -75,67 +75,65 @@ def test_voucher_pays_its_value_and_other_methods_pay_the_rest(world: World, bar
     assert tenders(bar) == [[(VOUCHER, 500), (VOUCHER, 500), (CASH, 300)]]
     assert bar.sales[0].tenders[0].reference == FIVE.encode()
     order(bar, 1000)
-    assert settled(bar.happens(Pay(VOUCHER, reference=TEN))) and isinstance(bar.machine.phase, Idle)
+    assert settled(redeem(bar, TEN)) and isinstance(bar.machine.phase, Idle)
 
 
 @scenario
-def test_nobody_loses_the_rest_of_a_voucher_without_being_told(world: World, bar: Counter) -> None:
+def test_forfeiting_part_of_a_voucher_needs_confirmation(world, bar):
     order(bar, 650)
-    [asked] = bar.happens(Pay(VOUCHER, reference=TEN))
-    assert notices([asked]) == [voucher.WORTH_MORE] and "EUR 10.00" in format_line(asked, EUR)
+    [prompt] = redeem(bar, TEN)
+    assert notices([prompt]) == [voucher.WORTH_MORE] and "EUR 10.00" in format_line(prompt, EUR)
     panel = steady_panel(bar.machine, EUR, (Choice.SALE, "cash"))
     assert panel.choices[0] == "voucher" and "lose EUR 3.50" in panel.staff
     bar.happens(Pay(CASH, 100))
     assert notices(bar.happens(Pay(VOUCHER))) == [voucher.WRONG_LENGTH], "more would be lost now"
-    bar.happens(Pay(VOUCHER, reference=TEN))
+    redeem(bar, TEN)
     assert settled(bar.happens(Pay(VOUCHER))) and tenders(bar) == [[(CASH, 100), (VOUCHER, 550)]]
 
 
 @scenario
-def test_invalid_voucher_number_changes_nothing(world: World, bar: Counter) -> None:
-    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.NOTHING_TO_PAY]
+def test_invalid_voucher_number_changes_nothing(world, bar):
+    assert notices(redeem(bar, TEN)) == [TapNotice.NOTHING_TO_PAY]
     order(bar, 1000)
     for number, notice in (
         (TEN[:-1], voucher.WRONG_LENGTH),
         (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", voucher.INVALID),
         (make_voucher_number(KEY, 1000, 1), voucher.INVALID),
     ):
-        [said] = bar.happens(Pay(VOUCHER, reference=number))
-        shown = transient_panel(said, EUR)
-        assert notices([said]) == [notice] and "EUR 10.00 still to pay" in format_line(said, EUR)
+        [output] = redeem(bar, number)
+        shown = transient_panel(output, EUR)
+        assert notices([output]) == [notice] and "EUR 10.00 still to pay" in format_line(output, EUR)
         assert shown is not None and isinstance(bar.machine.phase, Armed)
-    assert settled(bar.happens(Pay(VOUCHER, reference=TEN)))
+    assert settled(redeem(bar, TEN))
     order(bar, -400)
-    assert notices(bar.happens(Pay(VOUCHER, reference=FIVE))) == [TapNotice.NOTHING_TO_PAY], (
-        "cups are no money on a voucher"
-    )
+    assert notices(redeem(bar, FIVE)) == [TapNotice.NOTHING_TO_PAY], "a deposit cannot be refunded to a voucher"
 
 
 @scenario
-def test_voucher_is_rejected_where_its_redemption_is_known(world: World, bar: Counter) -> None:
-    other, apart = world.counter("Bar B"), world.counter("Bar C", view=WristbandsView())
+def test_voucher_is_rejected_where_its_redemption_is_known(world, bar):
+    other, partitioned = world.counter("Bar B"), world.counter("Bar C", view=WristbandsView())
 
-    def pays(counter: Counter) -> list[Screen]:
+    def pay(counter: Counter) -> list[Screen]:
         order(counter, 1000)
-        return counter.happens(Pay(VOUCHER, reference=TEN))
+        return redeem(counter, TEN)
 
-    assert settled(pays(bar))
+    assert settled(pay(bar))
     for counter in (bar, other):
-        [said] = pays(counter)
-        assert notices([said]) == [voucher.SPENT] and "used before: bar A, " in format_line(said, EUR)
+        [output] = pay(counter)
+        assert notices([output]) == [voucher.SPENT] and "used before: bar A, " in format_line(output, EUR)
         assert settled(counter.happens(Pay(CASH)))
-    assert settled(pays(apart)), "it cannot know"
+    assert settled(pay(partitioned)), "it cannot know"
     assert not world.vouchers(world.view).used_twice()
-    world.fold(apart.log, 0)
+    world.fold(partitioned.log, 0)
     ((number, uses),) = world.vouchers(world.view).used_twice().items()
     assert number == TEN.encode() and [(use.receipt, use.amount_minor) for use in uses] == [(1, 1000)] * 2
     assert {world.names[use.log_id] for use in uses} == {"bar A", "Bar C"}
 
 
 @scenario
-def test_voucher_is_valid_again_after_a_refund(world: World, bar: Counter) -> None:
+def test_voucher_is_valid_again_after_a_refund(world, bar):
     order(bar, 1300)
-    bar.happens(Pay(VOUCHER, reference=TEN))
+    redeem(bar, TEN)
     bar.happens(Pay(CASH))
     assert notices(bar.void_last()) == [HANDLERS[PaymentMethod.CASH].refund_notice]
     assert notices(bar.happens(Pay(CASH))) == [TapNotice.STILL_TO_PAY]
@@ -143,9 +141,9 @@ def test_voucher_is_valid_again_after_a_refund(world: World, bar: Counter) -> No
     assert steady_panel(bar.machine, EUR, ()).choices == ("voucher", Choice.CANCEL)
     assert settled(bar.happens(Pay(VOUCHER))) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
     order(bar, 1300)
-    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.STILL_TO_PAY]
-    [over] = bar.cancel()
-    assert "Give the voucher back." in format_line(over, EUR)
+    assert notices(redeem(bar, TEN)) == [TapNotice.STILL_TO_PAY]
+    [screen] = bar.cancel()
+    assert "Give the voucher back." in format_line(screen, EUR)
     order(bar, 1000)
     bar.happens(Pay(VOUCHER, reference=TEN), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.half, "nothing was sold"
@@ -153,12 +151,12 @@ def test_voucher_is_valid_again_after_a_refund(world: World, bar: Counter) -> No
     bar.happens(Pay(VOUCHER, reference=TEN), killed_before=Show)
     assert notices(bar.restart()) == [TapNotice.SOLD_BEFORE_RESTART]
     assert bar.machine.partial is not None and bar.machine.partial.order.total_minor == 1000
-    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [TapNotice.SOLD_BEFORE_RESTART]
+    assert notices(redeem(bar, TEN)) == [TapNotice.SOLD_BEFORE_RESTART]
 
 
-def test_voucher_is_rejected_without_the_key(world: World) -> None:
+def test_voucher_is_rejected_without_the_key(world):
     world.terms = None if world.terms is None else type(world.terms)(world.event, bytes(16), EUR, 5000, bytes(32))
     bar = world.counter("bar A")
     bar.ring(Operation.SALE, 1000)
     order(bar, 1000)
-    assert notices(bar.happens(Pay(VOUCHER, reference=TEN))) == [voucher.NO_KEY]
+    assert notices(redeem(bar, TEN)) == [voucher.NO_KEY]

@@ -21,7 +21,7 @@ from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.unit.mesh.shell.devices.test_prover import hold
 
 
-class Copied:
+class ClonedWristband:
     """EUR 20.00; its owner paid 1.00 at Bar A, and the copy 2.00 and 4.00 at Bar B."""
 
     def __init__(self, directory: Path, cap_minor: int = 1000, role: Role = Role.TILL) -> None:
@@ -49,34 +49,32 @@ class Copied:
         return office
 
     async def side_of(self, device: Device, bar: str) -> int:
-        """The number that the till shows beside what was paid there."""
+        """Return the number of the double-spend branch with the payments at `bar`."""
         order = await parse_account_command(f"reissue {self.number}", device, None)
         assert order is not None
         return next(number for number in (1, 2) if bar in order.note.split(f"{number}: ")[1].split(";")[0])
 
 
-def borne_by(device: Device, band: Wristband) -> list[int]:
-    return [one.amount_minor for one in device.cards.account(band.card).borne]
+def reimbursements(device: Device, band: Wristband) -> list[int]:
+    return [claim.amount_minor for claim in device.cards.account(band.card).borne]
 
 
 @pytest.mark.proves("C3")
-async def test_his_money_goes_to_a_new_wristband_and_the_command_can_be_typed_again(tmp_path: Path) -> None:
-    scene = Copied(tmp_path)
+async def test_reissue_with_reimbursement_is_idempotent(tmp_path):
+    scene = ClonedWristband(tmp_path)
     async with open_device(scene.directory) as device:
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
         order = await parse_account_command(command, device, None)
         assert order is not None and (order.operation, order.amount_minor) == (Operation.REISSUE, 1900)
         assert "The venue reimburses EUR 6.00" in order.note and "manager" not in order.note
     async with open_device(scene.directory) as device:
-        assert await parse_account_command(command, device, None) == order, (
-            "the power was gone before the wristband was written"
-        )
+        assert await parse_account_command(command, device, None) == order, "idempotent across a restart"
         assert await parse_account_command(f"reissue {scene.number}", device, None) == order
-        assert borne_by(device, scene.band) == [600]
+        assert reimbursements(device, scene.band) == [600]
 
 
-async def test_a_wristband_that_was_just_refused_needs_no_number_and_a_good_one_does(tmp_path: Path) -> None:
-    scene = Copied(tmp_path)
+async def test_a_wristband_that_was_just_refused_needs_no_number_and_a_good_one_does(tmp_path):
+    scene = ClonedWristband(tmp_path)
     refused = Red(scene.band.card, None, TapRefusal(DeclineReason.HELD, "", ""))
     async with open_device(scene.directory) as device:
         order = await parse_account_command("reissue", device, refused)
@@ -87,8 +85,8 @@ async def test_a_wristband_that_was_just_refused_needs_no_number_and_a_good_one_
                 await parse_account_command("reissue", device, last)
 
 
-async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path: Path) -> None:
-    scene = Copied(tmp_path)
+async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path):
+    scene = ClonedWristband(tmp_path)
     async with open_device(scene.directory) as device:
         sides = {bar: await scene.side_of(device, bar) for bar in ("Bar A", "Bar B")}
         for bar, left in (("Bar A", 1400), ("Bar B", 1900), ("Bar A", 1400)):
@@ -96,8 +94,8 @@ async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path: Path) -> No
             assert isinstance(order, NewOrder) and order.amount_minor == left
 
 
-async def test_once_the_money_is_moved_another_answer_can_only_add_to_it(tmp_path: Path) -> None:
-    scene = Copied(tmp_path)
+async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
+    scene = ClonedWristband(tmp_path)
     new = Wristband(scene.venue, 2)
     async with open_device(scene.directory) as device:
         own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
@@ -115,8 +113,8 @@ async def test_once_the_money_is_moved_another_answer_can_only_add_to_it(tmp_pat
         assert device.cards.conflicts(new.card) == ()
 
 
-async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path: Path) -> None:
-    scene = Copied(tmp_path, cap_minor=250)
+async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path):
+    scene = ClonedWristband(tmp_path, cap_minor=250)
     async with open_device(scene.directory) as device:
         number = await scene.side_of(device, "Bar B")
         order = await parse_account_command(f"reissue {scene.number} not {number}", device, None)
@@ -124,10 +122,10 @@ async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path: P
     assert "The copy paid EUR 3.50 more, above what a till may decide: ask a manager" in order.note
 
 
-async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path: Path) -> None:
-    scene = Copied(tmp_path, role=Role.READER)
+async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path):
+    scene = ClonedWristband(tmp_path, role=Role.READER)
     async with open_device(scene.directory) as device:
         for line, why in (("not 1", "only a till"), ("not 3", "1 to 2"), ("not x", "1 to 2"), ("not ²", "1 to 2")):
             with pytest.raises(CannotReimburse, match=why):
                 await parse_account_command(f"reissue {scene.number} {line}", device, None)
-        assert borne_by(device, scene.band) == []
+        assert reimbursements(device, scene.band) == []

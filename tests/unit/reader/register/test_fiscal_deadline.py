@@ -61,10 +61,12 @@ class Bar:
             device.fiscal = fiscal.status
             yield device, fiscal
 
-    async def hears(self, device: Device, receipt: int, state: FiscalState = FiscalState.LIVE) -> None:
-        books = self.venue.device("books", Role.SETTLEMENT)
+    async def acknowledge(self, device: Device, receipt: int, state: FiscalState = FiscalState.LIVE) -> None:
+        settlement = self.venue.device("books", Role.SETTLEMENT)
         mark = replace(mark_about(self.author), receipt=receipt, state=state)
-        await device.append(Lane.CONTROL, Kind.FISCAL_MARK, sign_mark(books.sign, mark, books.certificate.der))
+        await device.append(
+            Lane.CONTROL, Kind.FISCAL_MARK, sign_mark(settlement.sign, mark, settlement.certificate.der)
+        )
 
 
 async def last_line(device: Device) -> str:
@@ -83,9 +85,7 @@ async def last_line(device: Device) -> str:
         (24, "TAX OFFICE: NO NEW ORDER IS TAKEN HERE", False, True),
     ],
 )
-async def test_warnings_escalate_with_age(
-    tmp_path: Path, hours: float, status: str, *, at_sale: bool, closed: bool
-) -> None:
+async def test_warnings_escalate_with_age(tmp_path, hours, status, *, at_sale: bool, closed: bool):
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
         assert await last_line(device) == "tax office: it has every sale of this register"
@@ -95,20 +95,20 @@ async def test_warnings_escalate_with_age(
         assert (await last_line(device)).startswith(status)
         assert (fiscal.warning_at_sale() is not None, fiscal.obstacle() is not None) == (at_sale, closed)
         assert bool(fiscal.courier_by()) is (18 <= hours < 24), "what the page says on top, also during a sale"
-        await bar.hears(device, bar.receipt)
+        await bar.acknowledge(device, bar.receipt)
         assert (fiscal.warning_at_sale(), fiscal.obstacle()) == (None, None)
 
 
-async def test_register_sells_on_and_tells_the_office_where_nothing_more_is_sent(tmp_path: Path) -> None:
+async def test_stopped_submission_warns_but_does_not_block_sales(tmp_path):
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
-        await bar.hears(device, bar.receipt, FiscalState.STOPPED)
-        told = fiscal.warning_at_sale()
-        assert told is not None and told.text.startswith("Tell the office now") and fiscal.obstacle() is None
+        await bar.acknowledge(device, bar.receipt, FiscalState.STOPPED)
+        warning = fiscal.warning_at_sale()
+        assert warning is not None and warning.text.startswith("Tell the office now") and fiscal.obstacle() is None
         assert "NOTHING MORE IS SENT" in await last_line(device)
 
 
-async def test_staff_opens_a_bar_that_a_clock_has_closed(tmp_path: Path) -> None:
+async def test_staff_can_reopen_a_register_closed_by_a_wrong_clock(tmp_path):
     bar = Bar(tmp_path / "bar")
     async with bar.open():
         bar.receipt += 1  # The power goes before anybody has written down when this was.
@@ -122,7 +122,7 @@ async def test_staff_opens_a_bar_that_a_clock_has_closed(tmp_path: Path) -> None
         assert "clock was wrong" not in (fiscal.obstacle() or "clock was wrong")
 
 
-async def test_non_fiscal_venue_keeps_no_state_and_takes_orders(tmp_path: Path) -> None:
+async def test_non_fiscal_venue_keeps_no_state_and_takes_orders(tmp_path):
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
         bar.receipt += 1

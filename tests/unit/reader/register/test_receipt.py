@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 import subprocess
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -30,12 +29,12 @@ WRISTBAND, CARD, CASH, VOUCHER, GIVEN = PaymentMethod
 NAMES: Final = ("", "Beer", "Wine", "Fries", "Lemonade", "Lager 25 cl", "Wheat 25 cl", "IPA 25 cl")
 BEER, WINE, FRIES, LEMONADE, LAGER, WHEAT, IPA = range(1, 8)
 
-Sold = tuple[LineKind, int, int, int, int | None]
+LineSpec = tuple[LineKind, int, int, int, int | None]
 """Kind, product, quantity, price of one, rate."""
 
 
 def sale(
-    number: int, lines: list[Sold], paid: Mapping[PaymentMethod, int], *, discount: int = 0, takes_back: bool = False
+    number: int, lines: list[LineSpec], paid: Mapping[PaymentMethod, int], *, discount: int = 0, is_refund: bool = False
 ) -> SaleBody:
     """A sale as a register writes it; the discount is of its first line."""
     grosses = [quantity * unit for _, _, quantity, unit, _ in lines]
@@ -46,19 +45,19 @@ def sale(
         for at, (kind, product, quantity, unit, rate) in enumerate(lines)
     )
     tenders = tuple(Tender(kind, amount, b"") for kind, amount in paid.items())
-    return SaleBody(number, bytes(16), Order(b"", 1, 0, 0, written), tenders, bytes(16) if takes_back else b"")
+    return SaleBody(number, bytes(16), Order(b"", 1, 0, 0, written), tenders, bytes(16) if is_refund else b"")
 
 
 def name_of(line: OrderLine) -> str:
     return NAMES[line.product]
 
 
-def of(sold: SaleBody, heading: ReceiptHeading = HEADING, *, corrects: int = 0) -> CustomerReceipt:
+def receipt_of(sold: SaleBody, heading: ReceiptHeading = HEADING, *, corrects: int = 0) -> CustomerReceipt:
     return build_receipt(sold, heading, name_of, EUR, corrects)
 
 
-def called(name: str, heading: ReceiptHeading = HEADING) -> CustomerReceipt:
-    """Two of something with this name."""
+def receipt_named(name: str, heading: ReceiptHeading = HEADING) -> CustomerReceipt:
+    """Return a receipt for two units of a product with this name."""
     return build_receipt(sale(7, [(GOODS, BEER, 2, 650, 2000)], {CASH: 1300}), heading, lambda line: name, EUR)
 
 
@@ -68,21 +67,16 @@ WORKED_EXAMPLE: Final = sale(
 )
 
 
-def test_lines_rates_and_total_agree_to_the_cent() -> None:
-    made = of(WORKED_EXAMPLE)
-    assert [(item.amount_minor, item.net_minor) for item in made.items] == [
-        (350, 292),
-        (350, 292),
-        (350, 291),
-        (320, 291),
-        (435, 395),
-    ]
-    assert [(one.rate, one.net_minor, one.vat_minor) for one in made.vat] == [(2000, 875, 175), (1000, 686, 69)]
-    assert (made.total_minor, made.net_minor, made.vat_minor) == (1805, 1561, 244)
+def test_lines_rates_and_total_agree_to_the_cent():
+    receipt = receipt_of(WORKED_EXAMPLE)
+    amounts = [(item.amount_minor, item.net_minor) for item in receipt.items]
+    assert amounts == [(350, 292), (350, 292), (350, 291), (320, 291), (435, 395)]
+    assert [(one.rate, one.net_minor, one.vat_minor) for one in receipt.vat] == [(2000, 875, 175), (1000, 686, 69)]
+    assert (receipt.total_minor, receipt.net_minor, receipt.vat_minor) == (1805, 1561, 244)
 
 
-def test_paper_has_everything_that_a_ticket_needs() -> None:
-    assert of(WORKED_EXAMPLE).text(42) == (
+def test_paper_has_everything_that_a_ticket_needs():
+    assert receipt_of(WORKED_EXAMPLE).text(42) == (
         "Forest Festival\n"
         "B07 Main stage bar\n"
         "2026-07-04 21:10:05\n"
@@ -151,7 +145,7 @@ NIGHT: Final = (
         ["Given free 0.00"],
     ),
     (
-        sale(412, [(GOODS, FRIES, -1, 435, 1000)], {CASH: -435}, takes_back=True),
+        sale(412, [(GOODS, FRIES, -1, 435, 1000)], {CASH: -435}, is_refund=True),
         ["-1 Fries -4.35", "4.35 each, VAT 10%, net -3.95"],
         ["TOTAL EUR -4.35", "VAT 10% of -3.95 net -0.40"],
         ["Cash -4.35"],
@@ -161,43 +155,43 @@ NIGHT: Final = (
 
 
 @pytest.mark.parametrize(("sold", "lines", "sums", "paid"), NIGHT, ids=lambda one: getattr(one, "number", ""))
-def test_receipt_says_what_was_sold_and_how_it_was_paid(
-    sold: SaleBody, lines: list[str], sums: list[str], paid: list[str]
-) -> None:
-    rows = [re.sub(" +", " ", row) for row in of(sold).text(50).split("\n")]
+def test_receipt_says_what_was_sold_and_how_it_was_paid(sold, lines, sums, paid):
+    rows = [re.sub(" +", " ", row) for row in receipt_of(sold).text(50).split("\n")]
     rule = "-" * 50
     assert rows[rows.index(rule) :] == [rule, *lines, rule, *sums, rule, *paid, "Entry 3fa4b2c1"]
 
 
-def test_every_kind_of_line_and_of_tender_has_a_word() -> None:
-    lines: list[Sold] = [(kind, 0, 1, 100, None) for kind in LineKind]
-    made = of(sale(1, lines, dict.fromkeys(PaymentMethod, 80)))
-    assert [item.name for item in made.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
-    assert [name for name, _ in made.tenders][:5] == ["Wristband", "Card", "Cash", "Voucher", "Given free"]
-    assert len(made.tenders) == len(PaymentMethod)
+def test_every_line_kind_and_payment_method_has_a_label():
+    lines: list[LineSpec] = [(kind, 0, 1, 100, None) for kind in LineKind]
+    receipt = receipt_of(sale(1, lines, dict.fromkeys(PaymentMethod, 80)))
+    assert [item.name for item in receipt.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
+    assert [name for name, _ in receipt.tenders][:5] == ["Wristband", "Card", "Cash", "Voucher", "Given free"]
+    assert len(receipt.tenders) == len(PaymentMethod)
 
 
-def test_cup_with_a_name_still_says_which_way_it_goes() -> None:
-    made = build_receipt(sale(1, [(CUP_BACK, 9, -1, 100, None)], {CASH: -100}), HEADING, lambda line: "Cup 0.5 l", EUR)
-    assert made.items[0].name == "Cup returned: Cup 0.5 l"
+def test_cup_with_a_name_still_says_which_way_it_goes():
+    receipt = build_receipt(
+        sale(1, [(CUP_BACK, 9, -1, 100, None)], {CASH: -100}), HEADING, lambda line: "Cup 0.5 l", EUR
+    )
+    assert receipt.items[0].name == "Cup returned: Cup 0.5 l"
 
 
-def test_change_is_left_out() -> None:
+def test_change_is_left_out():
     sold = sale(1, [(GOODS, BEER, 1, 650, 2000)], {CASH: 2000})
     sold = replace(sold, tenders=(*sold.tenders, Tender(CASH, -1350, b"")))
-    assert of(sold).tenders == (("Cash", 650),)
+    assert receipt_of(sold).tenders == (("Cash", 650),)
 
 
-def test_receipt_that_takes_another_back_names_it_where_its_number_is_known() -> None:
-    *_, (taken_back, *_) = NIGHT
-    assert "\nTakes back receipt 407\n" in of(taken_back, corrects=407).text(42)
-    assert "\nTakes back an earlier receipt\n" in of(taken_back).text(42)
-    assert "back" not in of(WORKED_EXAMPLE, corrects=407).text(42), "a sale is none"
+def test_refund_receipt_references_the_original():
+    *_, (refund, *_) = NIGHT
+    assert "\nTakes back receipt 407\n" in receipt_of(refund, corrects=407).text(42)
+    assert "\nTakes back an earlier receipt\n" in receipt_of(refund).text(42)
+    assert "back" not in receipt_of(WORKED_EXAMPLE, corrects=407).text(42), "a sale is none"
 
 
-def test_copies_and_sales_without_a_network_say_so() -> None:
-    assert "COPY" not in of(WORKED_EXAMPLE).text(42) and "offline" not in of(WORKED_EXAMPLE).text(42)
-    second = of(WORKED_EXAMPLE, replace(HEADING, copy=2, offline=True))
+def test_copies_and_sales_without_a_network_say_so():
+    assert "COPY" not in receipt_of(WORKED_EXAMPLE).text(42) and "offline" not in receipt_of(WORKED_EXAMPLE).text(42)
+    second = receipt_of(WORKED_EXAMPLE, replace(HEADING, copy=2, offline=True))
     for text in (second.text(42), second.qr_text()):
         assert "\nCOPY 2\n" in text and "\nSold offline\n" in text
 
@@ -214,8 +208,8 @@ def test_copies_and_sales_without_a_network_say_so() -> None:
     ],
     ids=["long", "Japanese", "long Japanese", "Arabic", "emoji", "control characters"],
 )
-def test_names_in_any_script_leave_the_amount_in_its_column(name: str, rows: list[str]) -> None:
-    text = called(name).text(32).split("\n")
+def test_names_in_any_script_leave_the_amount_in_its_column(name, rows):
+    text = receipt_named(name).text(32).split("\n")
     assert text[5 : 5 + len(rows)] == rows
     assert {display_width(row) for row in text if row.endswith("13.00")} == {32}
 
@@ -224,18 +218,16 @@ names = st.text(max_size=80)
 
 
 @given(names, names, names, st.sampled_from((32, 42)), st.integers(-AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX))
-def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(
-    name: str, seller: str, register: str, width: int, amount: int
-) -> None:
+def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(name, seller, register, width, amount):
     sold = sale(1, [(GOODS, BEER, 1, amount, 2000)], {CASH: amount})
-    made = build_receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
-    rows = made.text(width).split("\n")
+    receipt = build_receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
+    rows = receipt.text(width).split("\n")
     assert max(map(display_width, rows)) <= width
     assert sum(row.endswith(" " + EUR.format(amount)[4:]) for row in rows) >= 3, "line, total and tender"
 
 
-def test_phone_is_given_the_whole_receipt() -> None:
-    assert of(WORKED_EXAMPLE).qr_text() == (
+def test_qr_text_contains_the_whole_receipt():
+    assert receipt_of(WORKED_EXAMPLE).qr_text() == (
         "Forest Festival\n"
         "B07 Main stage bar\n"
         "2026-07-04 21:10:05\n"
@@ -254,9 +246,9 @@ def test_phone_is_given_the_whole_receipt() -> None:
     )
 
 
-def test_order_with_too_many_lines_for_a_code_is_summed_up() -> None:
-    lines: list[Sold] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
-    assert of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
+def test_order_with_too_many_lines_for_a_code_is_summed_up():
+    lines: list[LineSpec] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
+    assert receipt_of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
         "B07 Main stage bar\n"
         "2026-07-04 21:10:05\n"
         "Receipt 32\n"
@@ -269,10 +261,10 @@ def test_order_with_too_many_lines_for_a_code_is_summed_up() -> None:
     )
 
 
-def test_largest_order_still_fits_a_code() -> None:
-    lines: list[Sold] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
+def test_largest_order_still_fits_a_code():
+    lines: list[LineSpec] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
     heading = replace(HEADING, seller="生" * 500, register="生" * 500, sold_at="生" * 500, copy=99, offline=True)
-    text = of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).qr_text()
+    text = receipt_of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).qr_text()
     assert len(text.encode()) <= QR_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Lines: 128" in text
 
 
@@ -293,14 +285,12 @@ def photograph(svg: str) -> bytes:
 
 
 @pytest.mark.parametrize(
-    "made",
-    [of(WORKED_EXAMPLE), called("生ビール"), called("قهوة"), called("Bière 🍺")],
+    "receipt",
+    [receipt_of(WORKED_EXAMPLE), receipt_named("生ビール"), receipt_named("قهوة"), receipt_named("Bière 🍺")],
     ids=["worked example", "Japanese", "Arabic", "emoji"],
 )
-def test_phone_reads_the_receipt_from_the_screen(
-    made: CustomerReceipt, tmp_path: Path, require_program: Callable[[str], str]
-) -> None:
+def test_phone_reads_the_receipt_from_the_screen(receipt, tmp_path, require_program):
     picture = tmp_path / "code.pbm"
-    picture.write_bytes(photograph(qr_svg(made.qr_text(), error="l")))
+    picture.write_bytes(photograph(qr_svg(receipt.qr_text(), error="l")))
     command = [require_program("zbarimg"), "--quiet", "--raw", "--oneshot", "-Sbinary", str(picture)]
-    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == made.qr_text()
+    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == receipt.qr_text()

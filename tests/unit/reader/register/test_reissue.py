@@ -32,29 +32,33 @@ class Scene:
         self.bank = LogWriter(self.venue.device("till", Role.TILL))
         self.bar = LogWriter(self.venue.device("bar", Role.READER))
         self.dead = LogWriter(self.venue.device("dead", Role.READER))
-        self.heard_of = LogWriter(self.dead.device, number=9)
-        """Another log of the dead one, which came away: so its seal is known."""
+        self.surviving = LogWriter(self.dead.device, number=9)
+        """A replicated log of the failed reader, which makes its key known."""
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.bank, 2000)
         self.others: list[LogWriter] = []
         self._directory = self.till.write_directory(directory / "desk")
 
     @asynccontextmanager
-    async def at_the_till(self, *logs: LogWriter, again: bool = False) -> AsyncIterator[Device]:
+    async def open_till(self, *logs: LogWriter, again: bool = False) -> AsyncIterator[Device]:
         if again:
             (self._directory / REPLICA_FILE).unlink()
-        hold(self._directory, self.bank, self.bar, self.heard_of, *self.others, *logs)
+        hold(self._directory, self.bank, self.bar, self.surviving, *self.others, *logs)
         async with open_device(self._directory) as device:
             yield device
+
+    async def reissue(self, *logs: LogWriter, again: bool = False) -> NewOrder | None:
+        async with self.open_till(*logs, again=again) as device:
+            return await parse_account_command(f"reissue {self.number}", device, None)
 
     @property
     def number(self) -> str:
         return wristband_number(self.band.card)
 
-    def looked_at(self) -> Balance:
+    def enquiry(self) -> Balance:
         return Balance(self.band.card, 1, self.band.balance, MiniStatement(signed_record=self.band.sealed))
 
-    def gives_up_in_a_later_log(self, device: EnrolledDevice, tap_id: bytes, written: bytes) -> LogWriter:
+    def abort_in_later_log(self, device: EnrolledDevice, tap_id: bytes, written: bytes) -> LogWriter:
         later = LogWriter(device, number=1)
         later.abort(tap_id, written)
         return later
@@ -66,57 +70,52 @@ def scene(tmp_path: Path) -> Scene:
 
 
 @pytest.mark.proves("S1.20")
-async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(scene: Scene) -> None:
+async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(scene):
     scene.band.sell(scene.bar, 650)
-    async with scene.at_the_till() as device:
+    async with scene.open_till() as device:
         order = await parse_account_command(f"reissue {scene.number.upper()}", device, None)
-    assert order is not None and order == NewOrder(
-        Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note
-    )
+    assert order == NewOrder(Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note)
     assert order.note == f"It is the money of wristband {scene.number}, and goes onto a NEW one."
 
 
 @pytest.mark.proves("B6")
-async def test_payment_at_a_failed_reader_is_debited_provisionally(scene: Scene) -> None:
+async def test_payment_at_a_failed_reader_is_debited_provisionally(scene):
     scene.band.sell(scene.dead, 500)
     scene.band.sell(scene.bar, 100)
-    async with scene.at_the_till() as device:
+    async with scene.open_till() as device:
         assert device.cards.account(scene.band.card).balance_minor == 1900
         order = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert order is not None and order.amount_minor == 1400
+    assert order.amount_minor == 1400
 
 
-async def test_tap_aborted_by_the_failed_reader_is_credited(scene: Scene) -> None:
+async def test_tap_aborted_by_the_failed_reader_is_credited(scene):
     tap = scene.band.sell(scene.dead, 500)
     scene.band.sell(scene.bar, 100)
-    later = scene.gives_up_in_a_later_log(scene.dead.device, tap.tap_id, tap.written)
-    async with scene.at_the_till(later) as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert order is not None and order.amount_minor == 1900
+    later = scene.abort_in_later_log(scene.dead.device, tap.tap_id, tap.written)
+    order = await scene.reissue(later)
+    assert order.amount_minor == 1900
 
 
-async def test_nobody_gives_up_what_another_reader_took(scene: Scene) -> None:
+async def test_nobody_gives_up_what_another_reader_took(scene):
     tap = scene.band.sell(scene.dead, 500)
     scene.band.sell(scene.bar, 100)
-    liar = scene.gives_up_in_a_later_log(scene.venue.device("liar", Role.READER), tap.tap_id, tap.written)
-    async with scene.at_the_till(liar) as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert order is not None and order.amount_minor == 1400
+    liar = scene.abort_in_later_log(scene.venue.device("liar", Role.READER), tap.tap_id, tap.written)
+    order = await scene.reissue(liar)
+    assert order.amount_minor == 1400
 
 
-async def test_unsigned_record_is_neither_charged_nor_moved(scene: Scene) -> None:
+async def test_unsigned_record_is_neither_charged_nor_moved(scene):
     """The account has 19.00 and the wristband showed 14.00: whichever is right, 14.00 can be moved."""
     scene.band.sell(scene.dead, 500)
     scene.band.sealed = scene.band.sealed[:RECORD_BYTES] + bytes(64)
     scene.band.sell(scene.bar, 100)
-    async with scene.at_the_till() as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert order is not None and order.amount_minor == 1400
+    order = await scene.reissue()
+    assert order.amount_minor == 1400
     assert "? 5.00 paid at dead, taken off" in order.note
 
 
 @pytest.mark.proves("S1.20")
-async def test_a_top_up_at_a_till_that_is_cut_off_is_named_and_follows_when_it_comes(tmp_path: Path) -> None:
+async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
     scene = Scene(tmp_path)
     scene.band = Wristband(scene.venue, 2, bytes(16))
     scene.band.issue(scene.bank, 1000)
@@ -124,52 +123,45 @@ async def test_a_top_up_at_a_till_that_is_cut_off_is_named_and_follows_when_it_c
     scene.band.top_up(cut_off, 5000)
     scene.band.sell(scene.bar, 300)
     first, new = cut_off.fork(1), Wristband(scene.venue, 3, bytes(16))
-    async with scene.at_the_till(first) as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert order is not None and order == NewOrder(
-        Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note
-    )
+    order = await scene.reissue(first)
+    assert order == NewOrder(Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note)
     assert "? 50.00 put on at cut off, not counted" in order.note
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
-    async with scene.at_the_till(first, again=True) as device:
+    async with scene.open_till(first, again=True) as device:
         with pytest.raises(CannotReissue, match=r"moved to another one already. .* 50.00 put on at cut off"):
             await parse_account_command(f"reissue {scene.number}", device, None)
-    async with scene.at_the_till(cut_off, again=True) as device:
-        rest = await parse_account_command(f"reissue {scene.number}", device, None)
-    assert rest is not None and rest == NewOrder(
-        Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note
-    )
+    rest = await scene.reissue(cut_off, again=True)
+    assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
 
     new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
-    async with scene.at_the_till(cut_off, again=True) as device:
+    async with scene.open_till(cut_off, again=True) as device:
         assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
         with pytest.raises(CannotReissue, match=r"already\. Nothing was changed"):
             await parse_account_command(f"reissue {scene.number}", device, None)
 
 
-async def test_money_that_was_moved_twice_is_not_moved_on(scene: Scene) -> None:
+async def test_money_that_was_moved_twice_is_not_moved_on(scene):
     new = [Wristband(scene.venue, number) for number in (2, 3)]
     for band, name in zip(new, ("one", "other"), strict=True):
         till = LogWriter(scene.venue.device(name, Role.TILL))
         band.reissue(till, scene.band, 2000)
         scene.others.append(till)
-    async with scene.at_the_till() as device:
+    async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="replaced twice, at one and other"):
             await parse_account_command(f"reissue {wristband_number(new[0].card)}", device, None)
         with pytest.raises(CannotReissue, match="moved to another one already"):
             await parse_account_command(f"reissue {scene.number}", device, None)
     scene.band.top_up(scene.bank, 5000)
-    async with scene.at_the_till(again=True) as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
-        assert order is not None and order.amount_minor == 3000, "70.00 were paid in, and 40.00 are on the two"
+    order = await scene.reissue(again=True)
+    assert order.amount_minor == 3000, "70.00 were paid in, and 40.00 are on the two"
 
 
-async def test_an_account_is_moved_once_and_an_empty_one_never(scene: Scene) -> None:
+async def test_an_account_is_moved_once_and_an_empty_one_never(scene):
     Wristband(scene.venue, 2).reissue(scene.bank, scene.band, 2000)
     empty = Wristband(scene.venue, 3)
     empty.issue(scene.bank, 0)
-    async with scene.at_the_till() as device:
+    async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="already"):
             await parse_account_command(f"reissue {scene.number}", device, None)
         with pytest.raises(CannotReissue, match="no money left"):
@@ -177,32 +169,28 @@ async def test_an_account_is_moved_once_and_an_empty_one_never(scene: Scene) -> 
 
 
 @pytest.mark.parametrize("is_small", [False, True])
-async def test_a_wristband_that_was_charged_for_nothing_is_corrected_by_its_account(
-    scene: Scene, is_small: bool
-) -> None:
+async def test_aborted_charge_is_corrected_from_the_account(scene, is_small):
     if is_small:
         scene.band = Wristband(scene.venue, 2, bytes(16))
         scene.band.issue(scene.bank, 2000)
     tap = scene.band.propose(scene.bar.device, Operation.SALE, 650)
     scene.bar.abort(tap.tap_id, tap.written)
     scene.band.sealed = tap.written
-    async with scene.at_the_till() as device:
-        order = await parse_account_command("correct", device, scene.looked_at())
-        assert order is not None and order == NewOrder(
-            Operation.REISSUE, 2000, tap.written[:RECORD_BYTES], scene.band.card
-        )
+    async with scene.open_till() as device:
+        order = await parse_account_command("correct", device, scene.enquiry())
+        assert order == NewOrder(Operation.REISSUE, 2000, tap.written[:RECORD_BYTES], scene.band.card)
         with pytest.raises(CannotReissue, match="hold the wristband"):
             await parse_account_command("correct", device, None)
         assert await parse_account_command("sale 6.50", device, None) is None
 
 
-async def test_a_wristband_that_shows_its_account_needs_no_correction(scene: Scene) -> None:
-    async with scene.at_the_till() as device:
+async def test_a_wristband_that_shows_its_account_needs_no_correction(scene):
+    async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="shows all"):
-            await parse_account_command("correct", device, scene.looked_at())
+            await parse_account_command("correct", device, scene.enquiry())
 
 
-def test_a_number_names_one_wristband_or_says_why_not() -> None:
+def test_a_number_names_one_wristband_or_says_why_not():
     one, other = bytes.fromhex("3f9a77c200000001"), bytes.fromhex("3f9a77c200000002")
     assert wristband_number(one) == "3f9a-77c2"
     assert find_wristband("3F9A-77C2", [one]) == one

@@ -12,13 +12,13 @@ from reader.register.unsent_age import GROUP_MS, ClockReading, UnsentSales, deco
 
 HOUR = 3_600_000
 STARTS_MS = 60_000
-"""A machine takes so long until its program runs."""
+"""The boot time before the program runs."""
 NOON = 1_783_159_200_000
 
 
 @dataclass
 class Machine:
-    """A register with its clocks. `error_ms` is what its time of day is wrong by."""
+    """A register with its clocks. `error_ms` is the error of its wall clock."""
 
     true_ms: int = NOON
     error_ms: int = 0
@@ -48,21 +48,21 @@ class Machine:
         self.unsent.advance(self.reading)
 
     def is_off(self, hours: float, error_hours: float | None = None, heard_ms: int = 0) -> None:
-        """Power goes, and comes back with this error of the clock, or with the one from before."""
-        noted = self.unsent.encode(heard_ms)
+        """Simulate a power cut, optionally with a new clock error afterwards."""
+        saved = self.unsent.encode(heard_ms)
         self.true_ms += round(hours * HOUR)
         self.started_ms, self.starts = self.true_ms - STARTS_MS, self.starts + 1
-        self._goes_on(noted, error_hours)
+        self._restore(saved, error_hours)
 
     def program_is_off(self, hours: float, error_hours: float | None = None) -> None:
-        noted = self.unsent.encode()
+        saved = self.unsent.encode()
         self.true_ms += round(hours * HOUR)
-        self._goes_on(noted, error_hours)
+        self._restore(saved, error_hours)
 
-    def _goes_on(self, noted: bytes, error_hours: float | None) -> None:
+    def _restore(self, saved: bytes, error_hours: float | None) -> None:
         if error_hours is not None:
             self.error_ms = round(error_hours * HOUR)
-        self.unsent = decode_unsent_sales(noted)
+        self.unsent = decode_unsent_sales(saved)
         self.unsent.advance(self.reading)
 
     def sent(self) -> None:
@@ -102,31 +102,30 @@ CASES: dict[str, tuple[float | None, tuple[tuple[object, ...], ...]]] = {
     "the same, and others had signed the right time": (10, (BEHIND, SELLS, ("is_off", 10, 0, NOON))),
     "the same, and staff says that it was wrong": (1, (BEHIND, SELLS, ("is_off", 10, 0), ("was_wrong",), ("runs", 1))),
 }
-"""By what happens: the age in hours at the end, and the steps."""
+"""The expected final age in hours and the steps of each case."""
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_age_of_the_oldest_unsent_sale(name: str) -> None:
+def test_age_of_the_oldest_unsent_sale(name):
     machine, (hours, steps) = Machine(), CASES[name]
     for step, *arguments in steps:
         getattr(machine, str(step))(*arguments)
     assert machine.age_hours == (None if hours is None else pytest.approx(hours, abs=0.05))
 
 
-def test_what_was_sent_is_forgotten_and_the_next_sale_is_the_oldest() -> None:
+def test_acknowledgement_advances_the_oldest_sale():
     machine = Machine()
     for _ in range(3):
         machine.sells()
         machine.runs(2)
     assert machine.age_hours == 6
-    assert machine.unsent.on_acknowledged(machine.receipt - 2) and not machine.unsent.on_acknowledged(
-        machine.receipt - 2
-    )
+    assert machine.unsent.on_acknowledged(machine.receipt - 2)
+    assert not machine.unsent.on_acknowledged(machine.receipt - 2)
     assert machine.age_hours == 4
     assert machine.unsent.on_acknowledged(machine.receipt) and machine.age_hours is None
 
 
-def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> None:
+def test_groups_are_bounded_and_never_underestimate_age():
     machine = Machine()
     for _ in range(UNSENT_GROUPS_MAX + 10):
         machine.sells()
@@ -139,6 +138,6 @@ def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> 
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\x85\x02\x00\x80\x80\x80", b"\xff" * 9])
-def test_corrupt_state_is_rejected(data: bytes) -> None:
+def test_corrupt_state_is_rejected(data):
     with pytest.raises(PeerError):
         decode_unsent_sales(data)

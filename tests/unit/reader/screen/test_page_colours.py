@@ -23,9 +23,9 @@ from tests.counter import EUR, World, greens
 from tests.unit.tap_scenarios import ALL_NOTICES
 
 READABLE: Final = 4.5
-"""WCAG 2.2, 1.4.3: text on its ground."""
-TOLD_APART: Final = 3.0
-"""WCAG 2.2, 1.4.11: what has to be told apart by whoever sees no colours."""
+"""WCAG 2.2, 1.4.3: minimum text contrast."""
+DISTINGUISHABLE: Final = 3.0
+"""WCAG 2.2, 1.4.11: minimum non-text contrast."""
 SHAPED: Final = (Light.GREEN, Light.RED, Light.AMBER)
 LOOK: Final = resources.files("mesh.web").joinpath("look.css").read_text()
 THEMES: Final = (":root", '[data-theme="light"]', '[data-theme="sun"]')
@@ -35,17 +35,16 @@ Colour = tuple[float, float, float]
 WHITE: Final[Colour] = (1.0, 1.0, 1.0)
 
 
-def named(selector: str) -> dict[str, str]:
-    """What a rule calls its colours, as it is written there."""
+def colour_variables(selector: str) -> dict[str, str]:
     [rule] = re.findall(rf"^{re.escape(selector)} \{{(.*?)\}}", LOOK, re.DOTALL | re.MULTILINE)
     return dict(re.findall(r"--([\w-]+): (#[0-9a-f]{3,6}|var\(--[\w-]+\))", rule))
 
 
 def on_page(light: Light, theme: str) -> dict[str, Colour]:
     """The colours of the page under a light, as sRGB from 0 to 1; the card's are back, fore and soft."""
-    found = named(":root") | named(theme) | named(".card")
+    found = colour_variables(":root") | colour_variables(theme) | colour_variables(".card")
     if light in SHAPED:
-        found |= named(f'[data-light="{light.value}"]')
+        found |= colour_variables(f'[data-light="{light.value}"]')
 
     def colour(text: str) -> Colour:
         if text.startswith("var"):
@@ -68,7 +67,7 @@ def contrast(one: Colour, other: Colour) -> float:
     return (lighter + 0.05) / (darker + 0.05)
 
 
-def test_contrast_is_the_one_that_the_standard_means() -> None:
+def test_contrast_matches_wcag_reference_values():
     assert contrast(WHITE, (0, 0, 0)) == pytest.approx(21)
     assert contrast(WHITE, (0x76 / 255,) * 3) == pytest.approx(4.54, abs=0.01)
 
@@ -76,30 +75,30 @@ def test_contrast_is_the_one_that_the_standard_means() -> None:
 @pytest.mark.proves("S2.17")
 @pytest.mark.parametrize("theme", THEMES)
 @pytest.mark.parametrize("light", Light)
-def test_everything_that_is_said_stands_out_from_its_ground(light: Light, theme: str) -> None:
+def test_panel_text_has_enough_contrast(light, theme):
     page = on_page(light, theme)
     for text, ground in (("fore", "back"), ("soft", "back")):
         assert contrast(page[text], page[ground]) >= READABLE, text
 
 
 @pytest.mark.parametrize("theme", THEMES)
-def test_keys_are_read_whether_they_are_lit_or_not(theme: str) -> None:
+def test_keys_are_read_whether_they_are_lit_or_not(theme):
     page = on_page(Light.PLAIN, theme)
     for text, ground in (("ink", "key"), ("quiet", "key"), ("ink", "ground"), ("quiet", "ground"), ("on-lit", "lit")):
         assert contrast(page[text], page[ground]) >= READABLE, f"{text} on {ground}"
-    assert contrast(page["lit"], page["key"]) >= TOLD_APART, "what is in the order is seen at a glance"
+    assert contrast(page["lit"], page["key"]) >= DISTINGUISHABLE, "what is in the order is seen at a glance"
 
 
 @pytest.mark.proves("S2.17")
 @pytest.mark.parametrize("theme", THEMES)
-def test_serve_and_do_not_differ_for_whoever_sees_no_colours(theme: str) -> None:
+def test_approval_and_decline_differ_in_luminance(theme):
     back = {light: on_page(light, theme)["back"] for light in Light}
-    assert contrast(back[Light.GREEN], back[Light.RED]) >= TOLD_APART
-    assert contrast(back[Light.AMBER], back[Light.RED]) >= TOLD_APART
+    assert contrast(back[Light.GREEN], back[Light.RED]) >= DISTINGUISHABLE
+    assert contrast(back[Light.AMBER], back[Light.RED]) >= DISTINGUISHABLE
 
 
 @pytest.mark.proves("S2.17")
-def test_each_light_has_a_shape_of_its_own_on_the_page_and_on_a_terminal() -> None:
+def test_each_light_has_a_shape_of_its_own_on_the_page_and_on_a_terminal():
     drawn = dict(re.findall(r'<symbol id="(\w+)"[^>]*>(.*?)</symbol>', HTML))
     assert drawn.keys() == {light.value for light in SHAPED}
     assert len(set(drawn.values())) == len(SHAPED)
@@ -109,7 +108,7 @@ def test_each_light_has_a_shape_of_its_own_on_the_page_and_on_a_terminal() -> No
 
 
 def screens() -> Iterator[Screen]:
-    """One of every kind that decides something, or says that somebody has to."""
+    """Yield every kind of approval, decline and notice."""
     world = World()
     bar = world.counter("bar A")
     bar.sale(650)
@@ -132,13 +131,13 @@ def _as(intent: Intent, operation: Operation) -> Intent:
 
 
 @pytest.mark.proves("S2.17")
-def test_no_word_stands_for_two_lights() -> None:
+def test_each_title_has_one_colour():
     lights: defaultdict[str, set[Light]] = defaultdict(set)
     for screen in screens():
         shown = transient_panel(screen, EUR)
         if shown is not None and shown[0].light in SHAPED:
             lights[shown[0].title].add(shown[0].light)
-    for panel in _standing():
+    for panel in _steady_panels():
         if panel.light in SHAPED:
             lights[panel.title].add(panel.light)
     assert "" not in lights
@@ -146,8 +145,7 @@ def test_no_word_stands_for_two_lights() -> None:
     assert {word: seen for word, seen in lights.items() if len(seen) > 1} == {}
 
 
-def _standing() -> Iterator[Panel]:
-    """What stays on the screen until somebody acts."""
+def _steady_panels() -> Iterator[Panel]:
     world = World()
     bar, other, chip = world.counter("bar A"), world.counter("bar B"), world.chip(2000)
     live = LiveScreen(lambda: bar.machine, lambda: EUR, lambda: (), lambda: 0)

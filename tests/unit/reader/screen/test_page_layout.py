@@ -86,7 +86,7 @@ def faults(still: StillPage, many: int) -> Iterator[str]:
     "many", [0, 300, pytest.param(8, marks=pytest.mark.soak), pytest.param(60, marks=pytest.mark.soak)]
 )
 @pytest.mark.full
-def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium, many: int) -> None:
+def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser, many):
     found = []
     with still_page(browser, products(many) if many else (), often=OFTEN) as still:
         for width, height in SIZES:
@@ -98,7 +98,7 @@ def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium
 
 @pytest.mark.parametrize("many", [0, 8])
 @pytest.mark.full
-def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
+def test_german_text_is_not_clipped(browser, many):
     german = load_translator("german.toml", GERMAN)
     about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "Anna", False, (*SELLS, Choice.ISSUE), WAYS[:2])
     about = replace(about, has_staff=True, tablets=True, is_test=True, list="01" * 8, left={1: 10, 2: 0})
@@ -122,7 +122,7 @@ def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
 
 
 @pytest.mark.full
-def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium) -> None:
+def test_key_shows_the_stock_and_still_sells_at_zero(browser):
     left = {1: 10, 2: 0, 4: 3}
     about = RegisterInfo("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, is_test=True, left=left)
     with still_page(browser, products(8), about) as still:
@@ -140,7 +140,7 @@ def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium)
 
 
 @pytest.mark.full
-def test_until_when_a_courier_must_come_is_said_during_a_sale_too(browser: Chromium) -> None:
+def test_courier_deadline_is_shown_during_a_sale(browser):
     about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
     found = []
     with still_page(browser, about=about) as still:
@@ -153,7 +153,7 @@ def test_until_when_a_courier_must_come_is_said_during_a_sale_too(browser: Chrom
     assert not found, "\n".join(found)
 
 
-def test_a_touch_is_answered_without_asking_the_reader(browser: Chromium) -> None:
+def test_a_touch_is_answered_without_asking_the_reader(browser):
     """How soon is measured by experiments/015_screen/touches.py."""
     with still_page(browser, products(300), often=OFTEN) as still:
         answered = still.page.run("""(() => {
@@ -165,9 +165,9 @@ def test_a_touch_is_answered_without_asking_the_reader(browser: Chromium) -> Non
 
 
 @pytest.mark.full
-def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_back_on_the_keys(
-    browser: Chromium,
-) -> None:
+def test_missed_order_is_resent_and_rejected_order_is_restored(
+    browser,
+):
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
         staff.touch("Radler 0.4", "Pay")
@@ -185,7 +185,7 @@ def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_b
 
 
 @pytest.mark.full
-def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: Chromium) -> None:
+def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
         still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
@@ -200,7 +200,7 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: C
 
 
 @pytest.mark.full
-def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chromium) -> None:
+def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser):
     number, asks = "6500-0482-9301-6529-5926", ("voucher", "cash", Choice.CANCEL)
     for many in (0, 8):
         with still_page(browser, products(many) if many else ()) as still:
@@ -224,7 +224,7 @@ def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chro
 
 
 @pytest.mark.full
-def test_page_messages_keep_their_values_and_special_characters(browser: Chromium) -> None:
+def test_page_messages_keep_their_values_and_special_characters(browser):
     toml = """
         "{0} only here" = '`nur` ${hier} 5%: {0}'
         "Cash" = 'B"ar'

@@ -27,7 +27,7 @@ class Bar:
 
     counter: Counter
     live: LiveScreen
-    place: page_server.LoopbackEndpoint
+    endpoint: page_server.LoopbackEndpoint
     ordered: list[str] = field(default_factory=list)
     order: trio.Event = field(default_factory=trio.Event)
     opened: list[trio.SocketStream] = field(default_factory=list)
@@ -39,19 +39,21 @@ class Bar:
     def remark(self, text: str) -> None:
         self.live.show_rejection(text)
 
-    async def look(self, key: str | None = None, *, host: str | None = None, origin: str | None = None) -> Socket:
+    async def open_page(self, key: str | None = None, *, host: str | None = None, origin: str | None = None) -> Socket:
         """Open the page's WebSocket; the right way unless told otherwise."""
-        socket = await Socket.open(self.place.port, self.place.key if key is None else key, host=host, origin=origin)
+        socket = await Socket.open(
+            self.endpoint.port, self.endpoint.key if key is None else key, host=host, origin=origin
+        )
         self.opened.append(socket.stream)
         return socket
 
     async def connect(self) -> trio.SocketStream:
-        self.opened.append(await trio.open_tcp_stream("127.0.0.1", self.place.port))
+        self.opened.append(await trio.open_tcp_stream("127.0.0.1", self.endpoint.port))
         return self.opened[-1]
 
     @property
     def host(self) -> dict[str, str]:
-        return {"Host": f"127.0.0.1:{self.place.port}"}
+        return {"Host": f"127.0.0.1:{self.endpoint.port}"}
 
 
 @pytest.fixture
@@ -60,46 +62,46 @@ async def bar(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Bar]:
     live = LiveScreen(
         lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
     )
-    made = Bar(counter, live, await page_server.open_loopback_endpoint(tmp_path, 0))
-    nursery.start_soon(page_server.PageServer(live, made.touched, made.place).run)
-    yield made
-    for stream in made.opened:
+    bar = Bar(counter, live, await page_server.open_loopback_endpoint(tmp_path, 0))
+    nursery.start_soon(page_server.PageServer(live, bar.touched, bar.endpoint).run)
+    yield bar
+    for stream in bar.opened:
         await trio.aclose_forcefully(stream)
     nursery.cancel_scope.cancel()
 
 
-async def test_files_of_the_page_come_from_the_package_and_allow_nothing_from_elsewhere(bar: Bar) -> None:
+async def test_files_of_the_page_come_from_the_package_and_allow_nothing_from_elsewhere(bar):
     for path, words in (("/", b"<!doctype html>"), ("/card.css", b".across"), ("/wire.js", b"WebSocket")):
-        status, body = await ask(bar.place.port, "GET", path, bar.host)
+        status, body = await ask(bar.endpoint.port, "GET", path, bar.host)
         assert status == 200 and words in body
         assert b"http://" not in body.replace(b"http://www.w3.org", b"") and b"https://" not in body, (
             "it needs no network"
         )
-        assert bar.place.key.encode() not in body
+        assert bar.endpoint.key.encode() not in body
 
 
 @pytest.mark.proves("M7")
-async def test_page_listens_on_loopback_only_and_its_key_is_for_its_owner(bar: Bar, tmp_path: Path) -> None:
-    assert [listener.socket.getsockname()[0] for listener in bar.place.listeners] == ["127.0.0.1"]
+async def test_page_listens_on_loopback_only_and_its_key_is_for_its_owner(bar, tmp_path):
+    assert [listener.socket.getsockname()[0] for listener in bar.endpoint.listeners] == ["127.0.0.1"]
     for name in (page_server.KEY_FILE, page_server.LAUNCH_FILE):
         assert stat.S_IMODE((tmp_path / name).stat().st_mode) == 0o600
-    assert bar.place.address in (tmp_path / page_server.LAUNCH_FILE).read_text()
+    assert bar.endpoint.address in (tmp_path / page_server.LAUNCH_FILE).read_text()
 
 
-async def test_foreign_name_for_this_machine_is_refused(bar: Bar) -> None:
-    for host in ("rebound.example", f"rebound.example:{bar.place.port}", "127.0.0.1", "127.0.0.1:1"):
-        assert (await ask(bar.place.port, "GET", "/", {"Host": host}))[0] == 421
-        assert (await bar.look(host=host)).refused == 421
+async def test_foreign_host_header_is_rejected(bar):
+    for host in ("rebound.example", f"rebound.example:{bar.endpoint.port}", "127.0.0.1", "127.0.0.1:1"):
+        assert (await ask(bar.endpoint.port, "GET", "/", {"Host": host}))[0] == 421
+        assert (await bar.open_page(host=host)).refused == 421
 
 
 @pytest.mark.parametrize("origin", ["http://evil.example", "null", "http://127.0.0.1:1", "file://"])
-async def test_another_page_in_the_same_browser_cannot_connect_even_with_the_key(bar: Bar, origin: str) -> None:
-    assert (await bar.look(origin=origin)).refused == 403
+async def test_another_page_in_the_same_browser_cannot_connect_even_with_the_key(bar, origin):
+    assert (await bar.open_page(origin=origin)).refused == 403
 
 
-async def test_another_user_of_this_machine_without_the_key_sees_nothing_and_sells_nothing(bar: Bar) -> None:
-    for key in ("", "guess", bar.place.key[:-1], bar.place.key + "x"):
-        stranger = await bar.look(key)
+async def test_another_user_of_this_machine_without_the_key_sees_nothing_and_sells_nothing(bar):
+    for key in ("", "guess", bar.endpoint.key[:-1], bar.endpoint.key + "x"):
+        stranger = await bar.open_page(key)
         assert await stranger.end() == page_server.WRONG_KEY
     assert bar.ordered == []
 
@@ -108,33 +110,33 @@ async def test_another_user_of_this_machine_without_the_key_sees_nothing_and_sel
     ("method", "target", "status"),
     [("POST", "/", 405), ("DELETE", "/live", 405), ("GET", "/etc/passwd", 404), ("GET", "/../page.js", 404)],
 )
-async def test_nothing_else_is_served(bar: Bar, method: str, target: str, status: int) -> None:
-    assert (await ask(bar.place.port, method, target, {**bar.host, "Content-Length": "5"}, b"hello"))[0] == status
+async def test_nothing_else_is_served(bar, method, target, status):
+    assert (await ask(bar.endpoint.port, method, target, {**bar.host, "Content-Length": "5"}, b"hello"))[0] == status
 
 
-async def test_request_and_message_have_their_bounds(bar: Bar) -> None:
-    assert (await ask(bar.place.port, "GET", "/", {**bar.host, "X-Long": "x" * 20_000}))[0] == 431
-    talker = await bar.look()
+async def test_request_and_message_have_their_bounds(bar):
+    assert (await ask(bar.endpoint.port, "GET", "/", {**bar.host, "X-Long": "x" * 20_000}))[0] == 431
+    talker = await bar.open_page()
     await talker.say("do 0 " + "x" * SCREEN_COMMAND_BYTES_MAX)
     assert await talker.end() == 1009
-    bytes_only = await bar.look()
+    bytes_only = await bar.open_page()
     await bytes_only.send(BytesMessage(b"do 0 sale 6.50"))
     assert await bytes_only.end() == 1009
     assert bar.ordered == []
 
 
 @pytest.mark.parametrize("sent", [b"\x16\x03\x01 not HTTP\r\n\r\n", b"HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", b""])
-async def test_garbage_closes_only_its_own_connection(bar: Bar, sent: bytes) -> None:
+async def test_garbage_closes_only_its_own_connection(bar, sent):
     stream = await bar.connect()
     await stream.send_all(sent)
     await stream.send_eof()
     while await stream.receive_some():
         pass
-    assert (await (await bar.look()).state())["word"] == "READY"
+    assert (await (await bar.open_page()).state())["word"] == "READY"
 
 
-async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar: Bar) -> None:
-    page = await bar.look()
+async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar):
+    page = await bar.open_page()
     state = await page.state()
     assert state["choices"] == ["sale"]
     await page.say(f"do {state['number']} sale 6.50")
@@ -142,8 +144,8 @@ async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar: B
     assert bar.ordered == ["sale 6.50"]
 
 
-async def test_stale_command_is_dropped(bar: Bar) -> None:
-    page = await bar.look()
+async def test_stale_command_is_dropped(bar):
+    page = await bar.open_page()
     before = await page.state()
     bar.remark("something happened")
     after = await page.state()
@@ -153,8 +155,8 @@ async def test_stale_command_is_dropped(bar: Bar) -> None:
     assert bar.ordered == ["cancel"]
 
 
-async def test_page_that_takes_nothing_holds_nobody_up_and_then_sees_only_what_is_true(bar: Bar) -> None:
-    slow, quick = await bar.look(), await bar.look()
+async def test_slow_page_blocks_nobody_and_skips_to_the_current_state(bar):
+    slow, quick = await bar.open_page(), await bar.open_page()
     await quick.state()
     for number in range(200):
         bar.remark(f"remark {number}")
@@ -164,39 +166,39 @@ async def test_page_that_takes_nothing_holds_nobody_up_and_then_sees_only_what_i
     assert (await slow.state())["staff"] == "remark 199"
 
 
-async def test_page_that_went_without_a_word_is_forgotten(bar: Bar) -> None:
+async def test_disconnected_page_is_forgotten(bar):
     for _ in range(3 * SCREEN_VIEWERS_MAX):
-        gone = await bar.look()
+        gone = await bar.open_page()
         await gone.stream.aclose()
     bar.remark("still here")
-    assert (await (await bar.look()).state())["staff"] == "still here"
+    assert (await (await bar.open_page()).state())["staff"] == "still here"
 
 
-async def test_one_page_too_many_takes_the_place_of_the_oldest(bar: Bar) -> None:
-    pages = [await bar.look() for _ in range(SCREEN_VIEWERS_MAX)]
+async def test_one_page_too_many_takes_the_place_of_the_oldest(bar):
+    pages = [await bar.open_page() for _ in range(SCREEN_VIEWERS_MAX)]
     for page in pages:
         await page.state()
-    newest = await bar.look()
+    newest = await bar.open_page()
     assert (await newest.state())["word"] == "READY"
     assert await pages[0].end() == page_server.ANOTHER_VIEWER
     bar.remark("for the rest")
     assert (await pages[1].state())["staff"] == "for the rest"
 
 
-async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar: Bar) -> None:
+async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar):
     crowd = [await bar.connect() for _ in range(4 * SCREEN_UNAUTHENTICATED_MAX)]
-    assert (await (await bar.look()).state())["word"] == "READY"
+    assert (await (await bar.open_page()).state())["word"] == "READY"
     for stream in crowd[: 2 * SCREEN_UNAUTHENTICATED_MAX]:
         assert await stream.receive_some() == b"", "those that waited longest were sent away"
 
 
-async def test_page_reconnects_after_a_restart_with_the_same_key(bar: Bar, tmp_path: Path) -> None:
+async def test_page_reconnects_after_a_restart_with_the_same_key(bar, tmp_path):
     again = await page_server.open_loopback_endpoint(tmp_path, 0)
-    assert again.key == bar.place.key
+    assert again.key == bar.endpoint.key
     for listener in again.listeners:
         await listener.aclose()
-    with pytest.raises(LocalError, match=rf"port {bar.place.port} .* taken .* --screen PORT"):
-        await page_server.open_loopback_endpoint(tmp_path, bar.place.port)
+    with pytest.raises(LocalError, match=rf"port {bar.endpoint.port} .* taken .* --screen PORT"):
+        await page_server.open_loopback_endpoint(tmp_path, bar.endpoint.port)
 
 
 @pytest.mark.parametrize(
@@ -215,15 +217,15 @@ async def test_page_reconnects_after_a_restart_with_the_same_key(bar: Bar, tmp_p
         "taken " + "9" * 16,
     ],
 )
-def test_invalid_page_message_is_rejected(text: str) -> None:
+def test_invalid_page_message_is_rejected(text):
     with pytest.raises(PageProtocolError):
         parse_page_message(text)
 
 
-def test_how_long_a_message_was_on_its_way_does_not_count_as_painting() -> None:
-    way = TransitTimer()
+def test_transit_time_is_excluded_from_paint_time():
+    timer = TransitTimer()
     assert parse_page_message("painted 7 300 1000") == StatePainted(7, ago_us=300, sent_us=1_000)
-    assert way.delay_us(1_000, 501_900) == 0, "nothing to compare with yet"
-    assert way.delay_us(2_000, 502_400) == 0
-    assert way.delay_us(3_000, 509_000) == 5_600
-    assert way.delay_us(4_000, 504_400) == 0
+    assert timer.delay_us(1_000, 501_900) == 0, "nothing to compare with yet"
+    assert timer.delay_us(2_000, 502_400) == 0
+    assert timer.delay_us(3_000, 509_000) == 5_600
+    assert timer.delay_us(4_000, 504_400) == 0

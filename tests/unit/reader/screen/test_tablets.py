@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import stat
-from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 import trio
-from trio.testing import MockClock
 
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
@@ -27,39 +24,39 @@ HERE = Endpoint("127.0.0.1", 0)
 
 @pytest.fixture
 def invited(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What the QR codes say."""
-    said: list[str] = []
+    """The URLs of all pairing QR codes."""
+    urls: list[str] = []
     real = tablets.qr_svg
 
     def drawn(text: str) -> str:
-        said.append(text)
+        urls.append(text)
         return real(text)
 
     monkeypatch.setattr(tablets, "qr_svg", drawn)
-    return said
+    return urls
 
 
 @pytest.mark.full
-async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
-    tmp_path: Path, invited: list[str], require_program: Callable[[str], str], nursery: trio.Nursery
-) -> None:
+async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, require_program, nursery):
     counter, ordered = World().counter("Bar A"), list[str]()
     live = LiveScreen(
         lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
     )
-    let_in, place = await open_tablets(tmp_path, HERE, "Bar A"), await open_loopback_endpoint(tmp_path, 0)
-    beyond = PageServer(live, ordered.append, let_in)
-    let_in.on_unpaired = beyond.disconnect_tablet
-    nursery.start_soon(beyond.run)
-    nursery.start_soon(PageServer(live, ordered.append, place, None, let_in).run)
+    remote, local = await open_tablets(tmp_path, HERE, "Bar A"), await open_loopback_endpoint(tmp_path, 0)
+    tablet_server = PageServer(live, ordered.append, remote)
+    remote.on_unpaired = tablet_server.disconnect_tablet
+    nursery.start_soon(tablet_server.run)
+    nursery.start_soon(PageServer(live, ordered.append, local, None, remote).run)
 
     def work() -> None:
         with Chromium(require_program("chromium"), tmp_path / "profile", "--ignore-certificate-errors") as browser:
-            bar = browser.open(place.address)
+            bar = browser.open(local.address)
             Fingers(bar).sees("plain", "READY")
-            wish = "fetch('/tablets', {method: 'POST', body: WISH, headers: {'x-tapmesh-key': location.hash.slice(1)}})"
+            request = (
+                "fetch('/tablets', {method: 'POST', body: WISH, headers: {'x-tapmesh-key': location.hash.slice(1)}})"
+            )
             assert "<svg" in bar.run(
-                wish.replace("WISH", "'in'") + ".then((answer) => answer.json()).then((it) => it.qr)"
+                request.replace("WISH", "'in'") + ".then((answer) => answer.json()).then((it) => it.qr)"
             )
             tablet = Fingers(browser.open(invited[0]))
             tablet.sees("plain", "READY")
@@ -70,7 +67,7 @@ async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
             tablet.sees("plain", "READY")
             late = Fingers(browser.open(invited[0]))
             late.reads("This page may not show this reader")
-            assert bar.run(wish.replace("WISH", "'out 1'") + ".then((answer) => answer.status)") == 200
+            assert bar.run(request.replace("WISH", "'out 1'") + ".then((answer) => answer.status)") == 200
             tablet.reads("This page may not show this reader")
 
     await trio.to_thread.run_sync(work)
@@ -78,33 +75,31 @@ async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_code_works_once_and_for_a_few_minutes_and_only_the_digest_of_a_key_is_kept(
-    tmp_path: Path, invited: list[str], autojump_clock: MockClock
-) -> None:
-    some = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
-    some.invite()
+async def test_pairing_code_is_single_use_and_expires_and_keys_are_hashed(tmp_path, invited, autojump_clock):
+    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+    endpoint.invite()
     secret = invited[0].removeprefix("https://192.0.2.7:7481/#")
     await trio.sleep(SCREEN_INVITED_S_MAX + 1)
-    assert await some.admit(secret) is None, "too late"
-    some.invite()
+    assert await endpoint.admit(secret) is None, "too late"
+    endpoint.invite()
     secret = invited[1].rpartition("#")[2]
-    guest = await some.admit(secret)
-    assert guest is not None and await some.admit(secret) is None, "used up"
-    kept = tmp_path / "tablet-1.key"
-    assert guest.new_key not in kept.read_text() and stat.S_IMODE(kept.stat().st_mode) == 0o600
+    guest = await endpoint.admit(secret)
+    assert guest is not None and await endpoint.admit(secret) is None, "used up"
+    key_file = tmp_path / "tablet-1.key"
+    assert guest.new_key not in key_file.read_text() and stat.S_IMODE(key_file.stat().st_mode) == 0o600
     again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
     assert again.accepts(guest.new_key) and not again.accepts(secret) and not again.accepts("")
     again.unpair(1)
-    assert not again.accepts(guest.new_key) and not kept.exists()
+    assert not again.accepts(guest.new_key) and not key_file.exists()
 
 
-async def test_there_is_a_bound_and_an_address_that_tablets_can_reach(tmp_path: Path, invited: list[str]) -> None:
-    some = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+async def test_pairing_is_bounded_and_needs_a_reachable_address(tmp_path, invited):
+    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
     for _ in range(SCREEN_TABLETS_MAX):
-        some.invite()
-        assert await some.admit(invited[-1].rpartition("#")[2]) is not None
-    with pytest.raises(LocalError, match="throw one out first"):
-        some.invite()
+        endpoint.invite()
+        assert await endpoint.admit(invited[-1].rpartition("#")[2]) is not None
+    with pytest.raises(LocalError, match="unpair one first"):
+        endpoint.invite()
     with pytest.raises(LocalError, match="the address at which tablets reach"):
         await open_tablets(tmp_path, Endpoint("0.0.0.0", 0), "Bar A")
     assert not (tmp_path / CERTIFICATE_FILE).exists()

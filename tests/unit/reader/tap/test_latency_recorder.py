@@ -32,14 +32,24 @@ class Clock:
         return self.us
 
 
-def one_tap(recorder: LatencyRecorder, clock: Clock, ended: Measure = Measure.TOTAL) -> None:
+@pytest.fixture
+def clock():
+    return Clock()
+
+
+@pytest.fixture
+def recorder(clock):
+    return LatencyRecorder(clock)
+
+
+def record_tap(recorder: LatencyRecorder, clock: Clock, ended: Measure = Measure.TOTAL) -> None:
     """50 ms, of which 30 the antenna was busy and 8 the disk."""
-    stalls = recorder.begin(clock.us)
+    delays = recorder.begin(clock.us)
     clock.us += 30_000
     recorder.mark(Measure.READ)
     recorder.add_radio_time(30_000)
     clock.us += 20_000
-    stalls.disk_us += 8_000
+    delays.disk_us += 8_000
     recorder.mark(Measure.COMMIT)
     recorder.mark_decided(TAP, ended)
     recorder.mark_shown()
@@ -47,10 +57,8 @@ def one_tap(recorder: LatencyRecorder, clock: Clock, ended: Measure = Measure.TO
 
 
 @pytest.mark.proves("S2.10")
-def test_stages_add_up_to_the_tap_and_our_share_is_what_neither_chip_nor_disk_took() -> None:
-    clock = Clock()
-    recorder = LatencyRecorder(clock)
-    one_tap(recorder, clock)
+def test_stages_sum_to_the_total_and_own_time_excludes_chip_and_disk(clock, recorder):
+    record_tap(recorder, clock)
     (tap,) = recorder.take()
     assert tap.tap_id == TAP
     assert tap.durations_us == {
@@ -69,20 +77,16 @@ def test_stages_add_up_to_the_tap_and_our_share_is_what_neither_chip_nor_disk_to
 
 
 @pytest.mark.parametrize("ended", [Measure.REFUSED, Measure.UNFINISHED])
-def test_a_tap_that_did_not_end_green_is_not_among_those_that_were_charged(ended: Measure) -> None:
-    clock = Clock()
-    recorder = LatencyRecorder(clock)
-    one_tap(recorder, clock, ended)
+def test_unapproved_tap_is_measured_separately(clock, recorder, ended):
+    record_tap(recorder, clock, ended)
     (tap,) = recorder.take()
     assert tap.durations_us[ended] == 50_000
     assert Measure.TOTAL not in tap.durations_us and Measure.OWN not in tap.durations_us
 
 
 @pytest.mark.parametrize(("later_us", "painted_us"), [(15_000, 15_000), (-1, 0), (90_000, 0)])
-def test_paint_report_is_used_unless_its_time_is_impossible(later_us: int, painted_us: int) -> None:
-    clock = Clock()
-    recorder = LatencyRecorder(clock)
-    one_tap(recorder, clock)
+def test_paint_report_is_used_unless_its_time_is_impossible(clock, recorder, later_us, painted_us):
+    record_tap(recorder, clock)
     shown_us, clock.us = clock.us, clock.us + 60_000
     recorder.mark_painted(TAP, shown_us + later_us)
     recorder.mark_painted(bytes(16), shown_us + 1)
@@ -91,9 +95,7 @@ def test_paint_report_is_used_unless_its_time_is_impossible(later_us: int, paint
     assert tap.total_us == 50_000 + painted_us
 
 
-def test_action_without_a_wristband_is_not_timed() -> None:
-    clock = Clock()
-    recorder = LatencyRecorder(clock)
+def test_action_without_a_wristband_is_not_timed(clock, recorder):
     recorder.begin(clock.us)
     recorder.end()
     recorder.mark(Measure.COMMIT)
@@ -102,12 +104,12 @@ def test_action_without_a_wristband_is_not_timed() -> None:
     assert recorder.take() == []
 
 
-def test_tap_records_only_its_own_waits() -> None:
+def test_tap_records_only_its_own_waits():
     clock, lock = Clock(), threading.Lock()
-    stalls = TapDelays(clock)
+    delays = TapDelays(clock)
 
     def tap() -> None:
-        TAP_DELAYS.set(stalls)
+        TAP_DELAYS.set(delays)
         with timed_lock(lock, "store_us"):
             clock.us += 5_000
         with timed_commit():
@@ -122,7 +124,7 @@ def test_tap_records_only_its_own_waits() -> None:
             clock.us += 40_000
 
     copy_context().run(another_write)
-    assert (stalls.store_us, stalls.disk_us, stalls.views_us) == (0, 0, 0)
+    assert (delays.store_us, delays.disk_us, delays.views_us) == (0, 0, 0)
     with lock, ThreadPoolExecutor() as threads:
         waiting = threads.submit(copy_context().run, tap)
         while not clock.was_read:
@@ -131,39 +133,37 @@ def test_tap_records_only_its_own_waits() -> None:
         lock.release()
         waiting.result()
         lock.acquire()
-    assert (stalls.store_us, stalls.disk_us) == (2_000, 300)
+    assert (delays.store_us, delays.disk_us) == (2_000, 300)
     assert TAP_DELAYS.get() is None
 
 
 @pytest.fixture
-def precedence() -> Iterator[TapPriority]:
-    precedence = TapPriority()
-    yield precedence
-    precedence.end()
+def priority() -> Iterator[TapPriority]:
+    priority = TapPriority()
+    yield priority
+    priority.end()
 
 
-async def test_others_wait_while_a_tap_is_under_way_and_no_garbage_is_collected(precedence: TapPriority) -> None:
+async def test_others_wait_while_a_tap_is_under_way_and_no_garbage_is_collected(priority):
     done = []
 
     async def replicate() -> None:
-        await precedence.yield_to_tap()
+        await priority.yield_to_tap()
         done.append(True)
 
-    precedence.begin()
+    priority.begin()
     assert not gc.isenabled()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(replicate)
         await wait_all_tasks_blocked()
         assert not done
-        precedence.end()
+        priority.end()
     assert done and gc.isenabled()
 
 
-async def test_a_tap_that_does_not_end_holds_nobody_up_for_long(
-    precedence: TapPriority, autojump_clock: trio.testing.MockClock
-) -> None:
-    precedence.begin()
+async def test_stuck_tap_delays_other_tasks_for_a_bounded_time(priority, autojump_clock):
+    priority.begin()
     began = trio.current_time()
     for _ in range(5):
-        await precedence.yield_to_tap()
+        await priority.yield_to_tap()
     assert trio.current_time() - began == YIELD_S_MAX

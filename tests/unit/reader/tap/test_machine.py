@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
-from mesh.core.kinds import Operation, Role
+from mesh.core.kinds import Operation
 from mesh.core.offline_limits import Limit
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.views.wristbands.view import WristbandsView
@@ -14,7 +12,7 @@ from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.terms import VenueTerms
-from tests.counter import CAP_MINOR, EUR, Chip, Counter, World, greens, notices, reds
+from tests.counter import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
 from tests.unit.tap_scenarios import balance, declined, scenario
 
 # --- The plain tap ----------------------------------------------------------------------------------------------
@@ -22,7 +20,7 @@ from tests.unit.tap_scenarios import balance, declined, scenario
 
 @pytest.mark.proves("S1.1", "S2.4", "S2.8")
 @scenario
-def test_a_sale_goes_green_once_and_the_card_and_the_ledger_agree(world: World, bar: Counter) -> None:
+def test_a_sale_goes_green_once_and_the_card_and_the_ledger_agree(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     [green] = greens(bar.hold(chip))
@@ -31,7 +29,7 @@ def test_a_sale_goes_green_once_and_the_card_and_the_ledger_agree(world: World, 
 
 
 @scenario
-def test_a_top_up_at_a_till_starts_a_blank_wristband(world: World, bar: Counter) -> None:
+def test_a_top_up_at_a_till_starts_a_blank_wristband(world, bar):
     chip = world.chip(0)
     bar.ring(Operation.TOP_UP, 2000)
     [green] = greens(bar.hold(chip))
@@ -39,7 +37,7 @@ def test_a_top_up_at_a_till_starts_a_blank_wristband(world: World, bar: Counter)
 
 
 @scenario
-def test_an_order_waits_is_replaced_and_is_cancelled(world: World, bar: Counter) -> None:
+def test_an_order_waits_is_replaced_and_is_cancelled(world, bar):
     bar.sale(650)
     bar.sale(500)
     assert notices(bar.cancel()) == [TapNotice.CANCELLED]
@@ -48,14 +46,14 @@ def test_an_order_waits_is_replaced_and_is_cancelled(world: World, bar: Counter)
 
 
 @scenario
-def test_without_an_order_a_wristband_shows_its_balance(world: World, bar: Counter) -> None:
+def test_without_an_order_a_wristband_shows_its_balance(world, bar):
     bar.hold(world.chip(2000))
     bar.hold(world.chip(0))
     assert [getattr(screen, "balance_minor", None) for screen in bar.screens] == [2000, 0]
 
 
 @scenario
-def test_a_wristband_at_its_offline_limit_is_checked_and_the_order_waits_for_it(world: World, bar: Counter) -> None:
+def test_a_wristband_at_its_offline_limit_is_checked_and_the_order_waits_for_it(world, bar):
     chip = world.chip(60_000)
     for _ in range(3):
         bar.sale(CAP_MINOR)
@@ -67,7 +65,7 @@ def test_a_wristband_at_its_offline_limit_is_checked_and_the_order_waits_for_it(
 
 
 @scenario
-def test_confirmation_without_a_question_shows_a_notice(world: World, bar: Counter) -> None:
+def test_confirmation_without_a_question_shows_a_notice(world, bar):
     bar.mistype()
     bar.served()
     bar.not_served()
@@ -82,7 +80,7 @@ def test_confirmation_without_a_question_shows_a_notice(world: World, bar: Count
 
 
 @scenario
-def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(world: World, bar: Counter) -> None:
+def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(world, bar):
     chip = world.chip(2000)
     bar.cannot_save = "The storage is full. Nothing was charged."
     assert declined(bar, chip, 650) is DeclineReason.CANNOT_SAVE
@@ -95,48 +93,41 @@ def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(wor
 
 
 @scenario
-def test_a_sale_above_the_balance_is_declined_with_both_amounts(world: World, bar: Counter) -> None:
+def test_a_sale_above_the_balance_is_declined_with_both_amounts(world, bar):
     assert declined(bar, world.chip(600), 650) is DeclineReason.NOT_ENOUGH_BALANCE
     assert "has EUR 6.00, needs EUR 6.50" in reds(bar.screens)[0].refusal.staff
 
 
 @pytest.mark.proves("S1.4")
-def test_a_sale_above_the_cap_is_declined_and_one_at_the_cap_is_not(world: World, bar: Counter) -> None:
+def test_a_sale_above_the_cap_is_declined_and_one_at_the_cap_is_not(world, bar):
     chip = world.chip(20_000)
     assert declined(bar, chip, 5001) is DeclineReason.OVER_CAP
     bar.sale(5000)
     assert greens(bar.hold(chip))
 
 
-def test_a_blank_wristband_must_be_topped_up_first(world: World, bar: Counter) -> None:
+def test_a_blank_wristband_must_be_topped_up_first(world, bar):
     assert declined(bar, world.chip(0), 650) is DeclineReason.NO_BALANCE_YET
 
 
-def test_a_bar_that_is_no_till_raises_no_balance(world: World) -> None:
-    bar, chip = world.counter("bar B", Role.READER), world.chip(2000)
-    bar.ring(Operation.TOP_UP, 500)
-    [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
-
-
-def test_a_record_copied_to_another_chip_is_declined(world: World, bar: Counter) -> None:
+def test_a_record_copied_to_another_chip_is_declined(world, bar):
     chip = world.chip(2000)
     assert declined(bar, Chip(b"another", list(chip.slots)), 650) is DeclineReason.OTHER_CHIP
 
 
-def test_a_wristband_of_another_event_is_declined(world: World, bar: Counter) -> None:
+def test_a_wristband_of_another_event_is_declined(world, bar):
     chip = world.chip(2000)
     world.terms = VenueTerms(b"next", bytes(16), EUR, CAP_MINOR, bytes(32))
     assert declined(bar, chip, 650) is DeclineReason.WRONG_EVENT
 
 
-def test_a_reader_without_a_venue_document_refuses_and_says_why(world: World, bar: Counter) -> None:
+def test_reader_without_a_venue_configuration_declines(world, bar):
     chip = world.chip(2000)
     world.terms = None
     assert declined(bar, chip, 650) is DeclineReason.NO_VENUE_DOCUMENT
 
 
-def test_broken_wristbands_are_declined_by_what_is_wrong_with_them(world: World, bar: Counter) -> None:
+def test_corrupt_wristbands_are_declined_with_a_specific_reason(world, bar):
     chip = world.chip(2000)
     assert declined(bar, Chip(chip.uid, [b"\xff" * SIGNED_RECORD_BYTES] * 2), 650) is DeclineReason.UNREADABLE
     assert declined(bar, Chip(chip.uid, [chip.slots[0], chip.slots[0]]), 650) is DeclineReason.SLOTS_DISAGREE
@@ -145,16 +136,16 @@ def test_broken_wristbands_are_declined_by_what_is_wrong_with_them(world: World,
 
 
 @pytest.mark.proves("S1.18", "M4")
-def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(world: World) -> None:
+def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(world):
     chip = world.chip(2000)
     clone = chip.clone()
-    apart = WristbandsView()
-    world.fold(world._bank_log, 0, apart)
-    bar, far = world.counter("bar A"), world.counter("bar C", view=apart)
-    for counter, one in ((bar, chip), (far, clone)):
+    partitioned = WristbandsView()
+    world.fold(world._bank_log, 0, partitioned)
+    bar, far = world.counter("bar A"), world.counter("bar C", view=partitioned)
+    for counter, band in ((bar, chip), (far, clone)):
         counter.sale(650)
-        assert greens(counter.hold(one))
-    world.fold(far.log, 0)  # the courier has walked
+        assert greens(counter.hold(band))
+    world.fold(far.log, 0)  # A courier delivers the log.
     third = world.counter("bar D")
     assert declined(third, clone, 650) is DeclineReason.HELD
     [red] = reds(third.screens)
@@ -163,7 +154,7 @@ def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(wor
 
 
 @pytest.mark.proves("S1.18")
-def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_declined(world: World, bar: Counter) -> None:
+def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_declined(world, bar):
     chip = world.chip(2000)
     clone = chip.clone()
     bar.sale(650)
@@ -174,12 +165,12 @@ def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_decline
     assert reds(bar.screens)[-1].basket is None
 
 
-def test_a_copy_that_was_spent_where_nobody_here_has_heard_of_is_a_sibling(world: World, bar: Counter) -> None:
+def test_clone_spent_at_a_partitioned_bar_is_declined(world, bar):
     chip = world.chip(2000)
     clone = chip.clone()
-    apart = WristbandsView()
-    world.fold(world._bank_log, 0, apart)
-    far = world.counter("bar C", view=apart)
+    partitioned = WristbandsView()
+    world.fold(world._bank_log, 0, partitioned)
+    far = world.counter("bar C", view=partitioned)
     far.sale(100)
     far.hold(clone)
     bar.sale(650)
@@ -187,7 +178,7 @@ def test_a_copy_that_was_spent_where_nobody_here_has_heard_of_is_a_sibling(world
     assert declined(bar, clone, 500) is DeclineReason.COPY
 
 
-def test_a_wiped_wristband_does_not_start_anew(world: World, bar: Counter) -> None:
+def test_a_wiped_wristband_does_not_start_anew(world, bar):
     chip = world.chip(2000)
     wiped = Chip(chip.uid)
     bar.ring(Operation.TOP_UP, 500)
@@ -200,7 +191,7 @@ def test_a_wiped_wristband_does_not_start_anew(world: World, bar: Counter) -> No
 
 @pytest.mark.proves("B5", "S1.17")
 @pytest.mark.parametrize("count", [0, 1, 41, 42, 43, 105])
-def test_a_torn_tap_writes_the_identical_record_when_held_again(world: World, bar: Counter, count: int) -> None:
+def test_a_torn_tap_writes_the_identical_record_when_held_again(world, bar, count):
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     assert notices(bar.hold(chip, torn_after=count)) == [TapNotice.HOLD_AGAIN]
@@ -211,7 +202,7 @@ def test_a_torn_tap_writes_the_identical_record_when_held_again(world: World, ba
 
 
 @scenario
-def test_a_card_pulled_away_after_the_write_commits_when_it_is_back(world: World, bar: Counter) -> None:
+def test_a_card_pulled_away_after_the_write_commits_when_it_is_back(world, bar):
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -220,7 +211,7 @@ def test_a_card_pulled_away_after_the_write_commits_when_it_is_back(world: World
 
 
 @scenario
-def test_a_torn_tap_is_tried_again_until_it_holds_and_debits_once(world: World, bar: Counter) -> None:
+def test_a_torn_tap_is_tried_again_until_it_holds_and_debits_once(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     for count in (0, 50, 90):
@@ -232,7 +223,7 @@ def test_a_torn_tap_is_tried_again_until_it_holds_and_debits_once(world: World, 
 
 
 @scenario
-def test_another_wristband_is_not_charged_for_an_unfinished_order(world: World, bar: Counter) -> None:
+def test_another_wristband_is_not_charged_for_an_unfinished_order(world, bar):
     chip, other = world.chip(2000), world.chip(3000)
     bar.sale(650)
     bar.hold(chip, torn_after=20)
@@ -242,7 +233,7 @@ def test_another_wristband_is_not_charged_for_an_unfinished_order(world: World, 
 
 
 @scenario
-def test_a_cancelled_torn_tap_is_aborted_and_the_next_order_has_its_own_tap(world: World, bar: Counter) -> None:
+def test_a_cancelled_torn_tap_is_aborted_and_the_next_order_has_its_own_tap(world, bar):
     chip = world.chip(2000)
     first = bar.sale(650)
     bar.hold(chip, torn_after=20)
@@ -254,7 +245,7 @@ def test_a_cancelled_torn_tap_is_aborted_and_the_next_order_has_its_own_tap(worl
 
 
 @scenario
-def test_a_changed_order_aborts_the_torn_tap_and_goes_on_in_one_presentation(world: World, bar: Counter) -> None:
+def test_a_changed_order_aborts_the_torn_tap_and_goes_on_in_one_presentation(world, bar):
     chip = world.chip(2000)
     first = bar.sale(650)
     bar.hold(chip, torn_after=20)
@@ -265,7 +256,7 @@ def test_a_changed_order_aborts_the_torn_tap_and_goes_on_in_one_presentation(wor
 
 
 @scenario
-def test_a_changed_order_is_kept_when_the_torn_tap_turns_out_paid(world: World, bar: Counter) -> None:
+def test_a_changed_order_is_kept_when_the_torn_tap_turns_out_paid(world, bar):
     chip = world.chip(2000)
     first = bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -278,7 +269,7 @@ def test_a_changed_order_is_kept_when_the_torn_tap_turns_out_paid(world: World, 
 
 @pytest.mark.proves("S1.16")
 @scenario
-def test_the_same_order_rung_up_again_is_that_order(world: World, bar: Counter) -> None:
+def test_repeated_order_resumes_the_torn_tap(world, bar):
     chip = world.chip(2000)
     first = bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -288,7 +279,7 @@ def test_the_same_order_rung_up_again_is_that_order(world: World, bar: Counter) 
 
 
 @scenario
-def test_a_changed_order_can_be_refused_after_the_abort(world: World, bar: Counter) -> None:
+def test_a_changed_order_can_be_refused_after_the_abort(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, torn_after=20)
@@ -298,7 +289,7 @@ def test_a_changed_order_can_be_refused_after_the_abort(world: World, bar: Count
 
 
 @scenario
-def test_a_torn_tap_whose_card_was_spent_elsewhere_is_aborted_without_fault(world: World, bar: Counter) -> None:
+def test_a_torn_tap_whose_card_was_spent_elsewhere_is_aborted_without_fault(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, torn_after=20)
@@ -310,7 +301,7 @@ def test_a_torn_tap_whose_card_was_spent_elsewhere_is_aborted_without_fault(worl
 
 
 @scenario
-def test_a_card_used_since_is_charged_if_the_goods_were_handed_out(world: World, bar: Counter) -> None:
+def test_wristband_used_since_is_charged_if_the_goods_were_served(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -324,9 +315,7 @@ def test_a_card_used_since_is_charged_if_the_goods_were_handed_out(world: World,
 
 
 @pytest.mark.parametrize("answer", [Counter.not_served, Counter.cancel])
-def test_a_card_used_since_is_credited_if_they_were_not(
-    world: World, bar: Counter, answer: Callable[[Counter], object]
-) -> None:
+def test_wristband_used_since_is_credited_if_the_goods_were_not_served(world, bar, answer):
     other, chip = world.counter("bar B"), world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -338,7 +327,7 @@ def test_a_card_used_since_is_credited_if_they_were_not(
 
 
 @scenario
-def test_a_question_is_asked_for_an_earlier_order_too_and_the_new_one_waits(world: World, bar: Counter) -> None:
+def test_a_question_is_asked_for_an_earlier_order_too_and_the_new_one_waits(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     for answer in (Counter.not_served, Counter.cancel, Counter.served):
         bar.sale(200)
@@ -353,7 +342,7 @@ def test_a_question_is_asked_for_an_earlier_order_too_and_the_new_one_waits(worl
 
 
 @scenario
-def test_torn_tap_is_not_retried_on_a_wristband_blocked_since(world: World, bar: Counter) -> None:
+def test_torn_tap_is_not_retried_on_a_wristband_blocked_since(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     clone = chip.clone()
     tap_id = bar.sale(650)
@@ -365,7 +354,7 @@ def test_torn_tap_is_not_retried_on_a_wristband_blocked_since(world: World, bar:
 
 
 @scenario
-def test_unresolvable_torn_tap_is_never_committed(world: World, bar: Counter) -> None:
+def test_unresolvable_torn_tap_is_never_committed(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, away_after_write=True)

@@ -12,33 +12,20 @@ from hypothesis import strategies as st
 
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband, read_card
-from reader.tap.events import (
-    AbortDurable,
-    AbortEntry,
-    Arm,
-    Cancel,
-    CommitDurable,
-    CommitEntry,
-    DropIntent,
-    Effect,
-    Event,
-    Green,
-    GreenShown,
-    NotServed,
-    ReadBack,
-    Served,
-    Show,
-    SlotRead,
-    SlotWritten,
-    StoreIntent,
-    WristbandLost,
-    WriteSlot,
-)
+from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent, handle, start
 from tests.counter import Chip, Counter, World, greens
 
 Action = tuple[str, int, int, int]
-EFFECTS: Final[list[type[Effect]]] = [StoreIntent, WriteSlot, ReadBack, CommitEntry, AbortEntry, DropIntent, Show]
+EFFECTS: Final[list[type[events.Effect]]] = [
+    events.StoreIntent,
+    events.WriteSlot,
+    events.ReadBack,
+    events.CommitEntry,
+    events.AbortEntry,
+    events.DropIntent,
+    events.Show,
+]
 
 ACTIONS: Final[dict[str, Callable[[Counter, Chip, int], object]]] = {
     "sale": lambda bar, chip, number: bar.sale(1 + number % 900),
@@ -73,7 +60,7 @@ def play(story: list[Action]) -> tuple[World, list[Counter], list[Chip]]:
 
 @pytest.mark.proves("S1.16", "S1.17")
 @given(STORIES)
-def test_one_tap_id_debits_once_and_green_comes_after_its_entry(story: list[Action]) -> None:
+def test_one_tap_id_debits_once_and_green_comes_after_its_entry(story):
     _, bars, _ = play(story)  # Counter asserts, at every green, that the TAP entry is there
     for bar in bars:
         assert all(count == 1 for count in Tally(bar.taps).values())
@@ -84,7 +71,7 @@ def test_one_tap_id_debits_once_and_green_comes_after_its_entry(story: list[Acti
 
 
 @given(STORIES)
-def test_honest_wristbands_are_never_in_conflict_and_never_unreadable(story: list[Action]) -> None:
+def test_honest_wristbands_are_never_in_conflict_and_never_unreadable(story):
     world, _, chips = play(story)
     assert world.conflicts() == 0
     for chip in chips:
@@ -93,7 +80,7 @@ def test_honest_wristbands_are_never_in_conflict_and_never_unreadable(story: lis
 
 @pytest.mark.proves("S1.20")
 @given(STORIES)
-def test_a_guest_never_has_less_in_the_ledger_than_on_the_wristband(story: list[Action]) -> None:
+def test_a_guest_never_has_less_in_the_ledger_than_on_the_wristband(story):
     world, _, chips = play(story)
     for chip in chips:
         view = read_card((chip.slots[0], chip.slots[1]), world.keys_by_id)
@@ -102,53 +89,58 @@ def test_a_guest_never_has_less_in_the_ledger_than_on_the_wristband(story: list[
 
 
 @given(STORIES)
-def test_when_all_is_settled_ledger_wristband_and_greens_agree(story: list[Action]) -> None:
-    """Nothing aborted and nothing open: the ledger, the wristband and the green lights say the same."""
+def test_ledger_wristband_and_approvals_agree_without_open_or_aborted_taps(story):
     world, bars, chips = play([step for step in story if step[0] in {"sale", "hold", "torn", "away"}])
     for chip in chips:
         for bar in bars:
             bar.hold(chip)
     if any(bar.stored or bar.aborts for bar in bars):
         return
-    for chip, put_on in zip(chips, (5000, 800), strict=True):
+    for chip, initial_minor in zip(chips, (5000, 800), strict=True):
         view = read_card((chip.slots[0], chip.slots[1]), world.keys_by_id)
         assert isinstance(view, ValidWristband)
         shown = [green.intent for bar in bars for green in greens(bar.screens) if green.intent.card == chip.card]
-        assert view.record.balance == put_on - sum(intent.amount_minor for intent in shown)
+        assert view.record.balance == initial_minor - sum(intent.amount_minor for intent in shown)
         assert world.view.account(chip.card).balance_minor == view.record.balance
 
 
 @given(data=st.data(), length=st.integers(1, 25))
-def test_whatever_events_come_green_follows_only_a_durable_commit(data: st.DataObject, length: int) -> None:
+def test_whatever_events_come_green_follows_only_a_durable_commit(data, length):
     """Events in any order, answered or not: those out of place are refused and change nothing."""
     world = World()
     bar, chip = world.counter("bar A"), world.chip(2000)
     machine, _ = start(())
-    around = bar.around()
-    asked: list[Effect] = []
+    context = bar.around()
+    emitted: list[events.Effect] = []
     committed = False
     for number in range(length):
-        drafts = [effect.draft for effect in asked if isinstance(effect, StoreIntent)]
-        written = [effect.data for effect in asked if isinstance(effect, WriteSlot)]
-        events: list[Event] = [
-            Arm(bar.basket(650, number)),
+        drafts = [effect.draft for effect in emitted if isinstance(effect, events.StoreIntent)]
+        written = [effect.data for effect in emitted if isinstance(effect, events.WriteSlot)]
+        candidates: list[events.Event] = [
+            events.Arm(bar.basket(650, number)),
             bar.card_read(chip),
             *(bar.intent_durable(draft) for draft in drafts[-1:]),
-            *(SlotRead(one) for one in written[-1:]),
-            SlotRead(bytes(SIGNED_RECORD_BYTES)),
-            *(SlotWritten(), WristbandLost(), CommitDurable(), AbortDurable(), GreenShown()),
-            *(Cancel(), Served(), NotServed()),
+            *(events.SlotRead(slot) for slot in written[-1:]),
+            events.SlotRead(bytes(SIGNED_RECORD_BYTES)),
+            *(
+                events.SlotWritten(),
+                events.WristbandLost(),
+                events.CommitDurable(),
+                events.AbortDurable(),
+                events.GreenShown(),
+            ),
+            *(events.Cancel(), events.Served(), events.NotServed()),
         ]
-        event = data.draw(st.sampled_from(events))
+        event = data.draw(st.sampled_from(candidates))
         before = machine
         try:
-            machine, effects = handle(machine, event, around)
+            machine, effects = handle(machine, event, context)
         except UnexpectedTapEvent:
             assert machine is before
             continue
-        if any(isinstance(effect, Show) and isinstance(effect.screen, Green) for effect in effects):
-            assert isinstance(event, CommitDurable) and committed
-        committed = any(isinstance(effect, CommitEntry) for effect in effects) or (
-            committed and not isinstance(event, CommitDurable)
+        if any(isinstance(effect, events.Show) and isinstance(effect.screen, events.Green) for effect in effects):
+            assert isinstance(event, events.CommitDurable) and committed
+        committed = any(isinstance(effect, events.CommitEntry) for effect in effects) or (
+            committed and not isinstance(event, events.CommitDurable)
         )
-        asked += effects
+        emitted += effects

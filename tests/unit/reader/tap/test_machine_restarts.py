@@ -8,15 +8,13 @@ from reader.orders.intent import decode_intent
 from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent
 from reader.tap.phases import Idle
-from tests.counter import Counter, World, greens, notices
+from tests.counter import greens, notices
 from tests.unit.tap_scenarios import balance, scenario
 
 
 @pytest.mark.proves("S1.17", "B5")
 @pytest.mark.parametrize("effect", [events.WriteSlot, events.ReadBack, events.CommitEntry])
-def test_killed_in_the_middle_and_restarted_the_tap_is_finished_once(
-    world: World, bar: Counter, effect: type[events.WriteSlot | events.ReadBack | events.CommitEntry]
-) -> None:
+def test_killed_in_the_middle_and_restarted_the_tap_is_finished_once(world, bar, effect):
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, killed_before=effect)
@@ -28,7 +26,7 @@ def test_killed_in_the_middle_and_restarted_the_tap_is_finished_once(
 
 @pytest.mark.proves("S1.16")
 @scenario
-def test_paid_before_a_restart_is_served_and_not_debited_again(world: World, bar: Counter) -> None:
+def test_paid_before_a_restart_is_served_and_not_debited_again(world, bar):
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, killed_before=events.Show)
@@ -39,7 +37,7 @@ def test_paid_before_a_restart_is_served_and_not_debited_again(world: World, bar
 
 
 @scenario
-def test_paid_before_a_restart_and_rung_up_again_is_that_order(world: World, bar: Counter) -> None:
+def test_repeating_an_order_paid_before_a_restart_does_not_charge_again(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, killed_before=events.Show)
@@ -49,7 +47,7 @@ def test_paid_before_a_restart_and_rung_up_again_is_that_order(world: World, bar
     assert len(bar.taps) == 1
 
 
-def test_paid_before_a_restart_is_done_when_staff_has_seen_it(world: World, bar: Counter) -> None:
+def test_paid_before_a_restart_is_done_when_staff_has_seen_it(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, killed_before=events.Show)
@@ -59,7 +57,7 @@ def test_paid_before_a_restart_is_done_when_staff_has_seen_it(world: World, bar:
     assert greens(bar.hold(chip))[0].intent.tap_id == second and balance(bar, chip) == 700
 
 
-def test_crash_before_dropping_the_intent_repeats_green_without_a_debit(world: World, bar: Counter) -> None:
+def test_crash_before_dropping_the_intent_repeats_green_without_a_debit(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     assert greens(bar.hold(chip, killed_before=events.DropIntent))
@@ -67,7 +65,7 @@ def test_crash_before_dropping_the_intent_repeats_green_without_a_debit(world: W
     assert greens(bar.hold(chip))[0].already_paid and balance(bar, chip) == 1350
 
 
-def test_an_abort_cut_off_by_a_kill_leaves_the_tap_open(world: World, bar: Counter) -> None:
+def test_an_abort_cut_off_by_a_kill_leaves_the_tap_open(world, bar):
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, killed_before=events.WriteSlot)
@@ -77,7 +75,7 @@ def test_an_abort_cut_off_by_a_kill_leaves_the_tap_open(world: World, bar: Count
 
 
 @scenario
-def test_of_several_open_taps_each_waits_for_its_own_card(world: World, bar: Counter) -> None:
+def test_each_open_tap_waits_for_its_own_wristband(world, bar):
     first, second = world.chip(2000), world.chip(3000)
     one = bar.sale(650)
     bar.hold(first, away_after_write=True)
@@ -91,7 +89,7 @@ def test_of_several_open_taps_each_waits_for_its_own_card(world: World, bar: Cou
 
 
 @scenario
-def test_without_an_order_open_taps_are_settled_by_what_their_card_shows(world: World, bar: Counter) -> None:
+def test_without_an_order_open_taps_are_settled_by_what_their_card_shows(world, bar):
     other, last = world.counter("bar B"), world.chip(5000)
     chips = [world.chip(2000) for _ in range(3)]
     for chip, written in zip(chips, (False, True, True), strict=True):
@@ -107,14 +105,14 @@ def test_without_an_order_open_taps_are_settled_by_what_their_card_shows(world: 
     assert notices(bar.hold(chips[2])) == [events.TapNotice.ASK_SERVED]
 
 
-def test_an_intent_survives_its_store(world: World, bar: Counter) -> None:
+def test_intent_round_trips(world, bar):
     tap_id = bar.sale(650)
     bar.hold(world.chip(2000), torn_after=1)
     intent = bar.stored[tap_id].intent
     assert decode_intent(intent.encode()) == intent
 
 
-def test_unexpected_event_raises_and_changes_nothing(bar: Counter) -> None:
+def test_unexpected_event_raises_and_changes_nothing(bar):
     before = bar.machine
     for event in (events.CommitDurable(), events.GreenShown(), events.SlotWritten()):
         with pytest.raises(UnexpectedTapEvent):

@@ -14,53 +14,42 @@ from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
-from reader.tap.events import (
-    Arm,
-    CardCharged,
-    CardNotCharged,
-    CardResultUnknown,
-    CommitEntry,
-    OrderSettled,
-    OrderTimedOut,
-    RecordSale,
-    Screen,
-    Show,
-    TapNotice,
-    VoidLast,
-)
+from reader.tap import events
+from reader.tap.events import TapNotice
 from reader.tap.machine import DECLINED_ORDER_TIMEOUT_S, ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Unfinished
-from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
+from tests.counter import EUR, MAC_KEY, Chip, Counter, greens, notices, reds
 from tests.unit.tap_scenarios import balance, scenario
 
 CASH, CARD, WRISTBAND = PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND
+PAYMENTS = (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER))
 
 
 def tenders(bar: Counter) -> list[list[tuple[PaymentMethod, int]]]:
-    """What paid each sale."""
+    """Return the (method, amount) payments of each sale, after checking that they cover its lines."""
     for sale in bar.sales:
-        assert sum(one.gross_minor for one in sale.order.lines) == sum(one.amount_minor for one in sale.tenders)
-    return [[(one.kind, one.amount_minor) for one in sale.tenders] for sale in bar.sales]
+        assert sum(item.gross_minor for item in sale.order.lines) == sum(item.amount_minor for item in sale.tenders)
+    return [[(item.kind, item.amount_minor) for item in sale.tenders] for sale in bar.sales]
 
 
-def settled(screens: list[Screen]) -> list[OrderSettled]:
-    return [screen for screen in screens if isinstance(screen, OrderSettled)]
+def settled(screens: list[events.Screen]) -> list[events.OrderSettled]:
+    return [screen for screen in screens if isinstance(screen, events.OrderSettled)]
 
 
-def order(bar: Counter, *amounts: int) -> list[Screen]:
-    """Ring up these lines; one of less than nothing is a cup that comes back."""
+def order(bar: Counter, *amounts: int) -> list[events.Screen]:
+    """Enter an order with these line amounts. A negative amount is a returned cup."""
     bar.world.tap_ids += 1
     kinds = [LineKind.GOODS if amount >= 0 else LineKind.CUP_BACK for amount in amounts]
-    lines = [OrderLine(kind, 1, 1, one, 0, 0, 2000, one, one) for kind, one in zip(kinds, amounts, strict=True)]
-    rung = CheckoutOrder(
+    lines = [OrderLine(kind, 1, 1, item, 0, 0, 2000, item, item) for kind, item in zip(kinds, amounts, strict=True)]
+    checkout = CheckoutOrder(
         bar.world.tap_ids.to_bytes(16, "big"), Order(bytes(32), 0, 0, 0, tuple(lines)), summary="a beer"
     )
-    return bar.happens(Arm(next_basket(rung)))
+    return bar.happens(events.Arm(next_basket(checkout)))
 
 
 @pytest.mark.proves("S3.3")
 @scenario
-def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -> None:
+def test_cash_payment_shows_the_change(world, bar):
     order(bar, 1300)
     [paid] = settled(bar.happens(Pay(CASH, 2000)))
     assert (paid.change_minor, paid.receipt) == (700, 1)
@@ -72,19 +61,19 @@ def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -
 
 
 @scenario
-def test_without_an_order_nothing_is_paid(world: World, bar: Counter) -> None:
-    for event in (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER)):
+def test_without_an_order_nothing_is_paid(world, bar):
+    for event in PAYMENTS:
         assert notices(bar.happens(event)) == [TapNotice.NOTHING_TO_PAY]
-    for answer in (CardCharged(), CardNotCharged()):
+    for answer in (events.CardCharged(), events.CardNotCharged()):
         assert notices(bar.happens(answer)) == [TapNotice.NOTHING_TO_ANSWER]
     order(bar, 100)
-    for answer in (CardCharged(), CardNotCharged()):
+    for answer in (events.CardCharged(), events.CardNotCharged()):
         assert notices(bar.happens(answer)) == [TapNotice.NOTHING_TO_ANSWER]
     assert isinstance(bar.machine.phase, Armed) and not bar.sales
 
 
 @scenario
-def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter) -> None:
+def test_wristbands_and_cash_pay_one_order_in_any_mix(world, bar):
     poor, other = world.chip(800), world.chip(2000)
     order(bar, 2000)
     [red] = reds(bar.hold(poor))
@@ -98,37 +87,37 @@ def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter
 
 
 @scenario
-def test_partially_paid_order_survives_a_restart_and_blocks_new_orders(world: World, bar: Counter) -> None:
+def test_partially_paid_order_survives_a_restart_and_blocks_new_orders(world, bar):
     chip = world.chip(2000)
     order(bar, 1300)
     bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
-    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
+    for event in (events.Arm(bar.basket(650, 99)), events.VoidLast(bytes(16))):
         assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
     assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
     assert greens(bar.hold(world.chip(5000))) == [], "nobody else pays the rest by accident"
     bar.happens(Pay(WRISTBAND))
-    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
+    for event in (events.Arm(bar.basket(650, 99)), events.VoidLast(bytes(16))):
         assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
     assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
     assert notices(bar.not_served()) == notices(bar.served()) == [TapNotice.NOTHING_TO_ANSWER]
     bar.now_us += (ORDER_TIMEOUT_S + 1) * 1_000_000
-    assert bar.happens(OrderTimedOut()) == [] and isinstance(bar.machine.phase, Idle)
+    assert bar.happens(events.OrderTimedOut()) == [] and isinstance(bar.machine.phase, Idle)
     [paid] = settled(bar.happens(Pay(CASH, 1000)))
     assert paid.change_minor == 0 and tenders(bar) == [[(WRISTBAND, 300), (CASH, 1000)]]
 
 
 @scenario
-def test_a_second_wristband_that_is_torn_is_charged_once(world: World, bar: Counter) -> None:
+def test_a_second_wristband_that_is_torn_is_charged_once(world, bar):
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 400))
     bar.hold(first)
     assert notices(bar.hold(second, torn_after=50)) == [TapNotice.HOLD_AGAIN]
     assert notices(bar.happens(Pay(CASH))) == [TapNotice.HOLD_AGAIN]
-    assert notices(bar.happens(Arm(bar.basket(1, 9)))) == [TapNotice.FINISH_FIRST]
-    for event in (CardCharged(), CardNotCharged(), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER)):
+    assert notices(bar.happens(events.Arm(bar.basket(1, 9)))) == [TapNotice.FINISH_FIRST]
+    for event in (events.CardCharged(), events.CardNotCharged(), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER)):
         assert notices(bar.happens(event)) == [TapNotice.HOLD_AGAIN]
     torn = bar.machine.tap_id
     bar.cancel()
@@ -140,30 +129,30 @@ def test_a_second_wristband_that_is_torn_is_charged_once(world: World, bar: Coun
 
 
 @scenario
-def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world: World, bar: Counter) -> None:
+def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world, bar):
     chip, other = world.chip(2000), world.counter("bar B")
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
     other.sale(100)
     other.hold(chip)
     assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
-    for event in (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER), CardCharged(), CardNotCharged()):
+    for event in (*PAYMENTS, events.CardCharged(), events.CardNotCharged()):
         assert notices(bar.happens(event)) == [TapNotice.ASK_SERVED]
 
 
 @scenario
-def test_a_first_part_whose_wristband_comes_back_too_late_is_given_back(world: World, bar: Counter) -> None:
+def test_late_payment_for_an_abandoned_order_is_refunded(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 400))
     bar.hold(chip, away_after_write=True)
     order(bar, 650)
     assert TapNotice.CREDITED in notices(bar.hold(chip))
-    assert balance(bar, chip) in {2000, 1350} and all(len(one) == 1 for one in tenders(bar))
+    assert balance(bar, chip) in {2000, 1350} and all(len(item) == 1 for item in tenders(bar))
 
 
 @scenario
-def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar: Counter) -> None:
+def test_cancelled_order_refunds_each_wristband(world, bar):
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
@@ -177,153 +166,133 @@ def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar:
     assert greens(bar.hold(second)) and greens(bar.hold(first))
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
     assert isinstance(bar.machine.phase, Idle) and bar.half is not None
-    [over] = bar.cancel()
-    assert "Give back EUR 1.00 in cash" in format_line(over, EUR)
+    [screen] = bar.cancel()
+    assert "Give back EUR 1.00 in cash" in format_line(screen, EUR)
     assert not bar.sales and bar.half is None and bar.machine.last_sale is None
 
 
 @scenario
-def test_where_the_wristband_is_gone_the_ledger_gives_its_part_back(world: World, bar: Counter) -> None:
+def test_ledger_refunds_an_absent_wristband(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
     assert balance(bar, chip) == 1700
     bar.cancel()
-    [over] = bar.cancel()
-    assert notices([over]) == [TapNotice.PART_CREDITED] and "correct" in format_line(over, EUR)
+    [screen] = bar.cancel()
+    assert notices([screen]) == [TapNotice.PART_CREDITED] and "correct" in format_line(screen, EUR)
     assert balance(bar, chip) == 2000 and isinstance(bar.machine.phase, Idle)
     bar.sale(100)
-    assert greens(bar.hold(chip)), "it buys on with what it shows"
+    assert greens(bar.hold(chip)), "the wristband remains usable"
 
 
 @scenario
-def test_a_declined_order_waits_a_while_for_another_way_and_for_no_other_wristband(world: World, bar: Counter) -> None:
+def test_declined_order_awaits_an_explicit_payment_method_until_it_times_out(world, bar):
     poor, rich = world.chip(100), world.chip(5000)
     order(bar, 650)
     bar.hold(poor)
     assert not greens(bar.hold(rich)), "the next guest only looks at his balance"
     bar.happens(Pay(WRISTBAND))
     assert greens(bar.hold(rich))
-    for way in (Counter.cancel, Counter.mistype, Counter.void_last):
+    for action in (Counter.cancel, Counter.mistype, Counter.void_last):
         order(bar, 650)
         bar.hold(poor)
-        way(bar)
-        if way is not Counter.void_last:
+        action(bar)
+        if action is not Counter.void_last:
             assert notices(bar.happens(Pay(CASH))) == [TapNotice.NOTHING_TO_PAY]
         bar.cancel()
     order(bar, 650)
     bar.hold(poor)
     bar.now_us += (DECLINED_ORDER_TIMEOUT_S + 1) * 1_000_000
-    assert bar.happens(OrderTimedOut()) == []
+    assert bar.happens(events.OrderTimedOut()) == []
     assert notices(bar.happens(Pay(CASH))) == [TapNotice.NOTHING_TO_PAY] and len(bar.sales) == 1
 
 
 @pytest.mark.proves("S3.2")
 @scenario
-def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Counter) -> None:
+def test_a_card_is_charged_once_whatever_its_terminal_says(world, bar):
     order(bar, 650)
     assert notices(bar.happens(Pay(CARD))) == [TapNotice.AT_TERMINAL]
     request = bar.at_terminal[-1][1]
-    for event in (
-        Arm(bar.basket(1, 9)),
-        VoidLast(bytes(16)),
-        Pay(CASH),
-        Pay(CARD),
-        Pay(WRISTBAND),
-        Pay(PaymentMethod.VOUCHER),
-    ):
+    for event in (events.Arm(bar.basket(1, 9)), events.VoidLast(bytes(16)), *PAYMENTS):
         assert notices(bar.happens(event)) == [TapNotice.AT_TERMINAL]
-    for said in (bar.mistype(), bar.served(), bar.not_served(), bar.hold(world.chip(2000))):
-        assert notices(said) == [TapNotice.AT_TERMINAL]
-    assert settled(bar.terminal_said(CardCharged(b"***1234 77"), request))
-    assert bar.terminal_said(CardCharged(), request) == [], "it says so twice"
+    for output in (bar.mistype(), bar.served(), bar.not_served(), bar.hold(world.chip(2000))):
+        assert notices(output) == [TapNotice.AT_TERMINAL]
+    assert settled(bar.terminal_said(events.CardCharged(b"***1234 77"), request))
+    assert bar.terminal_said(events.CardCharged(), request) == [], "a duplicate result is ignored"
     assert bar.at_terminal == [(650, request)] and tenders(bar) == [[(CARD, 650)]]
     assert bar.sales[0].tenders[0].reference == b"***1234 77"
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     for _ in range(2):
         bar.happens(Pay(CARD))
-        said = bar.happens(CardCharged())
+        output = bar.happens(events.CardCharged())
         bar.void_last()
-    assert notices(said) == [TapNotice.STILL_TO_PAY], "the cash goes back too"
+    assert notices(output) == [TapNotice.STILL_TO_PAY], "the cash goes back too"
 
 
 @scenario
-def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world: World, bar: Counter) -> None:
+def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))
-    [said] = bar.happens(CardNotCharged("it was refused"))
-    assert "not charged: it was refused" in format_line(said, EUR) and bar.half is None
+    [output] = bar.happens(events.CardNotCharged("it was refused"))
+    assert "not charged: it was refused" in format_line(output, EUR) and bar.half is None
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)]]
 
 
 @scenario
-def test_staff_confirm_the_result_of_a_silent_terminal(world: World, bar: Counter) -> None:
+def test_staff_confirm_the_result_of_a_silent_terminal(world, bar):
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     bar.happens(Pay(CARD))
-    assert notices(bar.happens(CardResultUnknown())) == [TapNotice.ASK_TERMINAL]
+    assert notices(bar.happens(events.CardResultUnknown())) == [TapNotice.ASK_TERMINAL]
     assert notices(bar.restart()) == [TapNotice.ASK_TERMINAL], "the power went meanwhile"
-    for event in (
-        Arm(bar.basket(1, 9)),
-        VoidLast(bytes(16)),
-        Pay(CASH),
-        Pay(CARD),
-        Pay(WRISTBAND),
-        Pay(PaymentMethod.VOUCHER),
-    ):
+    for event in (events.Arm(bar.basket(1, 9)), events.VoidLast(bytes(16)), *PAYMENTS):
         assert notices(bar.happens(event)) == [TapNotice.ASK_TERMINAL]
-    for said in (bar.mistype(), bar.served(), bar.not_served(), bar.cancel(), bar.hold(world.chip(2000))):
-        assert notices(said) == [TapNotice.ASK_TERMINAL]
+    for output in (bar.mistype(), bar.served(), bar.not_served(), bar.cancel(), bar.hold(world.chip(2000))):
+        assert notices(output) == [TapNotice.ASK_TERMINAL]
     assert len(bar.at_terminal) == 1, "it is not asked again"
-    bar.happens(CardNotCharged())
+    bar.happens(events.CardNotCharged())
     bar.happens(Pay(CARD))
     bar.cancel()
     assert isinstance(bar.machine.phase, ConfirmingCharge)
-    assert settled(bar.happens(CardCharged())) and tenders(bar) == [[(CASH, 400), (CARD, 600)]]
+    assert settled(bar.happens(events.CardCharged())) and tenders(bar) == [[(CASH, 400), (CARD, 600)]]
 
 
 @scenario
-def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) -> None:
+def test_late_terminal_approval_is_reported_after_another_order(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))
     request = bar.at_terminal[-1][1]
     assert isinstance(bar.machine.phase, AwaitingTerminal)
-    bar.terminal_said(CardResultUnknown(), request)
-    assert bar.terminal_said(CardResultUnknown(), request) == []
-    bar.happens(CardNotCharged())
+    bar.terminal_said(events.CardResultUnknown(), request)
+    assert bar.terminal_said(events.CardResultUnknown(), request) == []
+    bar.happens(events.CardNotCharged())
     bar.happens(Pay(CASH))
     order(bar, 100)
     bar.happens(Pay(CASH))
-    assert notices(bar.terminal_said(CardCharged(), request)) == [TapNotice.CHARGED_AFTER_ALL]
+    assert notices(bar.terminal_said(events.CardCharged(), request)) == [TapNotice.CHARGED_AFTER_ALL]
 
 
 @scenario
-def test_refund_returns_to_the_original_payments(world: World, bar: Counter) -> None:
+def test_refund_returns_to_the_original_payments(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 300))
     bar.hold(chip)
     bar.happens(Pay(CASH, 200))
     bar.happens(Pay(CARD))
-    bar.happens(CardCharged(b"77"))
-    assert notices(bar.void_last()) == notices(bar.void_last()) == [HANDLERS[PaymentMethod.CARD].refund_notice], (
-        "typed twice it is still one"
-    )
-    assert (
-        notices(bar.happens(Pay(CASH)))
-        == notices(bar.happens(Pay(WRISTBAND)))
-        == [HANDLERS[PaymentMethod.CARD].refund_notice]
-    )
-    assert notices(bar.hold(chip)) == [HANDLERS[PaymentMethod.CARD].refund_notice]
+    bar.happens(events.CardCharged(b"77"))
+    assert notices(bar.void_last()) == notices(bar.void_last()) == [HANDLERS[CARD].refund_notice], "idempotent"
+    assert notices(bar.happens(Pay(CASH))) == notices(bar.happens(Pay(WRISTBAND))) == [HANDLERS[CARD].refund_notice]
+    assert notices(bar.hold(chip)) == [HANDLERS[CARD].refund_notice]
     bar.happens(Pay(CARD))
     assert bar.at_terminal[-1][0] == -500
-    bar.happens(CardResultUnknown())
-    assert notices(bar.happens(CardCharged(b"78"))) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(Pay(CARD))) == [HANDLERS[PaymentMethod.CASH].refund_notice]
+    bar.happens(events.CardResultUnknown())
+    assert notices(bar.happens(events.CardCharged(b"78"))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(Pay(CARD))) == [HANDLERS[CASH].refund_notice]
     assert notices(bar.happens(Pay(CASH))) == [TapNotice.STILL_TO_PAY]
-    assert notices(bar.happens(Pay(CASH))) == [HANDLERS[PaymentMethod.WRISTBAND].refund_notice]
+    assert notices(bar.happens(Pay(CASH))) == [HANDLERS[WRISTBAND].refund_notice]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
     assert tenders(bar)[1] == [(CARD, -500), (CASH, -200), (WRISTBAND, -300)]
     assert bar.sales[1].about == bar.sales[0].nonce
@@ -331,7 +300,7 @@ def test_refund_returns_to_the_original_payments(world: World, bar: Counter) -> 
 
 
 @scenario
-def test_started_refund_must_be_completed(world: World, bar: Counter) -> None:
+def test_started_refund_must_be_completed(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
@@ -345,7 +314,7 @@ def test_started_refund_must_be_completed(world: World, bar: Counter) -> None:
 
 
 @scenario
-def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(world: World, bar: Counter) -> None:
+def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(world, bar):
     chip = world.chip(1000)
     order(bar, 300, -500)
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1200
@@ -356,7 +325,7 @@ def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(worl
 
 
 @scenario
-def test_where_nothing_is_due_the_order_is_sold_at_once(world: World, bar: Counter) -> None:
+def test_zero_total_order_completes_immediately(world, bar):
     for _ in range(2):
         assert settled(order(bar, 200, -200)) and isinstance(bar.machine.phase, Idle)
     order(bar, 100)
@@ -368,15 +337,15 @@ def test_where_nothing_is_due_the_order_is_sold_at_once(world: World, bar: Count
 
 
 @scenario
-def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(world: World, bar: Counter) -> None:
+def test_crash_neither_loses_nor_repeats_a_partial_payment(world, bar):
     chip: Chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 300))
-    bar.hold(chip, killed_before=CommitEntry)
+    bar.hold(chip, killed_before=events.CommitEntry)
     assert notices(bar.restart()) == [TapNotice.UNFINISHED_AT_START] and isinstance(bar.machine.phase, Unfinished)
     assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY]
     bar.happens(Pay(WRISTBAND))
-    bar.hold(chip, killed_before=CommitEntry)
+    bar.hold(chip, killed_before=events.CommitEntry)
     assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY, TapNotice.UNFINISHED_AT_START]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1000
     assert tenders(bar) == [[(WRISTBAND, 300), (WRISTBAND, 700)]] and bar.half is None
@@ -384,31 +353,24 @@ def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(wor
 
 @pytest.mark.proves("S3.18")
 @scenario
-def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world: World, bar: Counter) -> None:
+def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world, bar):
     order(bar, 650)
-    bar.happens(Pay(CASH, 1000), killed_before=RecordSale)
+    bar.happens(Pay(CASH, 1000), killed_before=events.RecordSale)
     assert bar.restart() == [] and not bar.sales, "nothing was sold: it is rung up again"
     order(bar, 650)
-    bar.happens(Pay(CASH, 1000), killed_before=Show)
-    [told] = bar.restart()
-    assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in format_line(told, EUR)
-    for event in (
-        Arm(bar.basket(650, 99)),
-        VoidLast(bytes(16)),
-        Pay(CASH),
-        Pay(CARD),
-        Pay(WRISTBAND),
-        Pay(PaymentMethod.VOUCHER),
-    ):
+    bar.happens(Pay(CASH, 1000), killed_before=events.Show)
+    [screen] = bar.restart()
+    assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in format_line(screen, EUR)
+    for event in (events.Arm(bar.basket(650, 99)), events.VoidLast(bytes(16)), *PAYMENTS):
         assert notices(bar.happens(event)) == [TapNotice.SOLD_BEFORE_RESTART]
-    for said in (bar.mistype(), bar.cancel(), bar.not_served()):
-        assert notices(said) == [TapNotice.SOLD_BEFORE_RESTART]
+    for output in (bar.mistype(), bar.cancel(), bar.not_served()):
+        assert notices(output) == [TapNotice.SOLD_BEFORE_RESTART]
     assert notices(bar.served()) == [TapNotice.PAID_SEEN] and bar.half is None
     order(bar, 100)
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
 
 
-def test_a_reader_that_is_no_till_puts_nothing_onto_a_wristband(world: World) -> None:
+def test_deposit_refund_to_a_wristband_requires_the_till_role(world):
     bar, chip = world.counter("bar", Role.READER), world.chip(1000)
     order(bar, -400)
     assert reds(bar.hold(chip)) and balance(bar, chip) == 1000
@@ -416,7 +378,7 @@ def test_a_reader_that_is_no_till_puts_nothing_onto_a_wristband(world: World) ->
 
 
 @scenario
-def test_an_order_has_no_more_parts_than_its_sale_has_room_for(world: World, bar: Counter) -> None:
+def test_payments_per_order_are_bounded(world, bar):
     order(bar, 1000)
     for _ in range(SALE_TENDERS_MAX - 1):
         assert notices(bar.happens(Pay(CASH, 10))) == [TapNotice.STILL_TO_PAY]
@@ -425,6 +387,6 @@ def test_an_order_has_no_more_parts_than_its_sale_has_room_for(world: World, bar
         Pay(WRISTBAND, 10),
         Pay(PaymentMethod.VOUCHER, reference=make_voucher_number(MAC_KEY, 10, 1)),
     ):
-        [said] = bar.happens(event)
-        assert notices([said]) == [TapNotice.TOO_MANY_PARTS] and "EUR 8.50" in format_line(said, EUR)
+        [output] = bar.happens(event)
+        assert notices([output]) == [TapNotice.TOO_MANY_PARTS] and "EUR 8.50" in format_line(output, EUR)
     assert settled(bar.happens(Pay(CASH))) and len(bar.sales[0].tenders) == SALE_TENDERS_MAX

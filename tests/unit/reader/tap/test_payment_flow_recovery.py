@@ -5,28 +5,29 @@ from __future__ import annotations
 from reader.display.lines import format_line
 from reader.payments.handler import Pay
 from reader.tap import events
+from reader.tap.events import TapNotice
 from reader.tap.phases import AwaitingTerminal, ConfirmingCharge
-from tests.counter import EUR, Counter, World, greens, notices
+from tests.counter import EUR, greens, notices
 from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
 from tests.unit.tap_scenarios import balance, scenario
 
 
 @scenario
-def test_card_that_may_be_charged_is_asked_about_also_where_a_tap_was_left_open(world: World, bar: Counter) -> None:
+def test_unknown_card_result_takes_priority_over_an_open_tap(world, bar):
     chip = world.chip(2000)
     bar.sale(300)
     bar.hold(chip, away_after_write=True)
     order(bar, 1000)
     bar.happens(Pay(CARD))
-    assert notices(bar.restart()) == [events.TapNotice.ASK_TERMINAL]
+    assert notices(bar.restart()) == [TapNotice.ASK_TERMINAL]
     assert isinstance(bar.machine.phase, ConfirmingCharge)
-    assert notices(bar.happens(Pay(CASH))) == [events.TapNotice.ASK_TERMINAL], "nobody pays what the card may have paid"
+    assert notices(bar.happens(Pay(CASH))) == [TapNotice.ASK_TERMINAL], "nobody pays what the card may have paid"
     assert settled(bar.happens(events.CardCharged())) and tenders(bar) == [[(CARD, 1000)]]
     assert greens(bar.hold(chip)), "the wristband settles the tap before"
 
 
 @scenario
-def test_cancel_keeps_completed_card_and_cash_refunds(world: World, bar: Counter) -> None:
+def test_cancel_keeps_completed_card_and_cash_refunds(world, bar):
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     bar.happens(Pay(CARD))
@@ -34,28 +35,28 @@ def test_cancel_keeps_completed_card_and_cash_refunds(world: World, bar: Counter
     bar.void_last()
     bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
-    assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "or the card would get its money a second time"
+    assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST], "or the card would get its money a second time"
     assert settled(bar.happens(Pay(CASH)))
     assert tenders(bar) == [[(CASH, 400), (CARD, 600)], [(CARD, -600), (CASH, -400)]]
     order(bar, -400)
     bar.happens(Pay(WRISTBAND, 100))
     [green] = greens(bar.hold(world.chip(100)))
-    assert green.intent.amount_minor == 400, "what goes onto a wristband goes there whole"
+    assert green.intent.amount_minor == 400, "a credit to a wristband cannot be split"
 
 
 @scenario
-def test_card_that_was_charged_after_the_cash_was_taken_is_named(world: World, bar: Counter) -> None:
+def test_late_terminal_approval_after_a_cash_payment_is_reported(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))
-    asked = bar.at_terminal[-1][1]
+    request = bar.at_terminal[-1][1]
     bar.happens(events.CardResultUnknown())
     bar.happens(events.CardNotCharged())
     bar.happens(Pay(CASH))
-    assert notices(bar.terminal_said(events.CardCharged(), asked)) == [events.TapNotice.CHARGED_AFTER_ALL]
+    assert notices(bar.terminal_said(events.CardCharged(), request)) == [TapNotice.CHARGED_AFTER_ALL]
 
 
 @scenario
-def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar: Counter) -> None:
+def test_late_answer_is_not_taken_for_that_of_the_next_request(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))
     first = bar.at_terminal[-1][1]
@@ -63,14 +64,14 @@ def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar
     bar.happens(events.CardNotCharged())
     bar.happens(Pay(CARD))
     second = bar.at_terminal[-1][1]
-    assert notices(bar.terminal_said(events.CardCharged(b"1"), first)) == [events.TapNotice.CHARGED_AFTER_ALL]
+    assert notices(bar.terminal_said(events.CardCharged(b"1"), first)) == [TapNotice.CHARGED_AFTER_ALL]
     assert isinstance(bar.machine.phase, AwaitingTerminal) and not bar.sales
     assert settled(bar.terminal_said(events.CardCharged(b"2"), second))
     assert bar.terminal_said(events.CardCharged(b"2"), second) == []
 
 
 @scenario
-def test_torn_payment_of_an_abandoned_order_does_not_displace_the_current_one(world: World, bar: Counter) -> None:
+def test_torn_payment_of_an_abandoned_order_does_not_displace_the_current_one(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 400))
@@ -78,13 +79,13 @@ def test_torn_payment_of_an_abandoned_order_does_not_displace_the_current_one(wo
     order(bar, 650)
     bar.happens(Pay(CASH, 200))
     bar.restart()
-    assert events.TapNotice.CREDITED in notices(bar.hold(chip)) and balance(bar, chip) == 2000
+    assert TapNotice.CREDITED in notices(bar.hold(chip)) and balance(bar, chip) == 2000
     assert bar.half is not None and bar.half.order.total_minor == 650
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 450)]]
 
 
 @scenario
-def test_written_partial_refund_is_committed_before_the_rest_is_refunded(world: World, bar: Counter) -> None:
+def test_written_partial_refund_is_committed_before_the_rest_is_refunded(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
@@ -92,20 +93,20 @@ def test_written_partial_refund_is_committed_before_the_rest_is_refunded(world: 
     bar.hold(chip)
     bar.void_last()
     bar.hold(chip, away_after_write=True)
-    assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
+    assert notices(bar.cancel()) == [TapNotice.NOT_WITHOUT_WRISTBAND]
     order(bar, 650)
     bar.happens(Pay(CASH, 100))
-    assert notices(bar.hold(chip)) == [events.TapNotice.FINISH_FIRST], "a register has one half-paid order at a time"
+    assert notices(bar.hold(chip)) == [TapNotice.FINISH_FIRST], "a register has one half-paid order at a time"
     bar.happens(Pay(CASH))
     order(bar, 300)
-    assert notices(bar.hold(chip)) == [events.TapNotice.STILL_TO_PAY] and balance(bar, chip) == 2000
+    assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY] and balance(bar, chip) == 2000
     assert settled(bar.happens(Pay(CASH))) and tenders(bar)[-1] == [(WRISTBAND, -800), (CASH, -200)]
     bar.sale(2000)
     assert greens(bar.hold(chip)) and balance(bar, chip) == 0
 
 
 @scenario
-def test_aborted_tap_id_is_not_reused(world: World, bar: Counter) -> None:
+def test_aborted_tap_id_is_not_reused(world, bar):
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
@@ -121,17 +122,17 @@ def test_aborted_tap_id_is_not_reused(world: World, bar: Counter) -> None:
 
 
 @scenario
-def test_staff_is_told_what_to_hand_back_also_where_the_power_went_first(world: World, bar: Counter) -> None:
+def test_cash_refund_instruction_survives_a_crash(world, bar):
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     assert bar.happens(events.Cancel(), killed_before=events.Show) == []
-    [told] = bar.restart()
-    assert notices([told]) == [events.TapNotice.CANCELLED] and "Give back EUR 4.00 in cash" in format_line(told, EUR)
+    [screen] = bar.restart()
+    assert notices([screen]) == [TapNotice.CANCELLED] and "Give back EUR 4.00 in cash" in format_line(screen, EUR)
     assert bar.restart() == [] and bar.half is None and not bar.sales
 
 
 @scenario
-def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_back(world: World, bar: Counter) -> None:
+def test_refund_completes_without_an_absent_wristband(world, bar):
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(WRISTBAND, 300))
@@ -139,21 +140,21 @@ def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_ba
     bar.happens(Pay(WRISTBAND))
     bar.hold(second)
     bar.void_last()
-    assert notices(bar.hold(second)) == [events.TapNotice.STILL_TO_PAY]
+    assert notices(bar.hold(second)) == [TapNotice.STILL_TO_PAY]
     bar.hold(first, torn_after=10)
-    assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
-    assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "staff says once more that it is awaited"
+    assert notices(bar.cancel()) == [TapNotice.NOT_WITHOUT_WRISTBAND]
+    assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST], "staff says once more that it is awaited"
     bar.happens(Pay(WRISTBAND))
-    over = bar.cancel()
-    assert notices(over) == [events.TapNotice.CREDITED] and settled(over)
+    screens = bar.cancel()
+    assert notices(screens) == [TapNotice.CREDITED] and settled(screens)
     assert tenders(bar)[1] == [(WRISTBAND, -700), (WRISTBAND, -300)]
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000) and bar.half is None and not bar.stored
     bar.sale(100)
-    assert greens(bar.hold(first)), "it buys on with what it shows"
+    assert greens(bar.hold(first)), "the wristband remains usable"
 
 
 @scenario
-def test_refund_continues_after_a_ledger_refund(world: World, bar: Counter) -> None:
+def test_refund_continues_after_a_ledger_refund(world, bar):
     chip = world.chip(2000)
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
@@ -164,22 +165,19 @@ def test_refund_continues_after_a_ledger_refund(world: World, bar: Counter) -> N
     bar.void_last()
     bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
-    assert (
-        notices(bar.cancel()) == [events.TapNotice.CREDITED, events.TapNotice.STILL_TO_PAY]
-        and balance(bar, chip) == 2000
-    )
-    assert notices(bar.restart()) == [events.TapNotice.STILL_TO_PAY]
+    assert notices(bar.cancel()) == [TapNotice.CREDITED, TapNotice.STILL_TO_PAY] and balance(bar, chip) == 2000
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
     assert settled(bar.happens(Pay(CASH)))
     assert tenders(bar)[1] == [(CARD, -500), (WRISTBAND, -300), (CASH, -200)]
 
 
 @scenario
-def test_aborting_one_tap_keeps_the_other_payments(world: World, bar: Counter) -> None:
+def test_aborting_one_tap_keeps_the_other_payments(world, bar):
     order(bar, 1000)
     bar.happens(Pay(CASH, 200))
     bar.happens(Pay(WRISTBAND))
     bar.hold(world.chip(2000), torn_after=50)
-    said = bar.cancel()
-    assert notices(said) == [events.TapNotice.CANCELLED, events.TapNotice.STILL_TO_PAY]
-    assert not any("Give back" in format_line(screen, EUR) for screen in said), "the order still counts it as paid"
+    screens = bar.cancel()
+    assert notices(screens) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
+    assert not any("Give back" in format_line(screen, EUR) for screen in screens), "the order still counts it as paid"
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]

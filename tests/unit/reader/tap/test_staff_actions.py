@@ -13,40 +13,32 @@ from reader.tap.events import Cancel, NotServed, OrderTimedOut, Screen, Served, 
 from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, ConfirmingServed, Idle, Unfinished
 from reader.wristbands.offline_limits import SettlementStatus
-from tests.counter import EUR, Counter, World, greens, notices
+from tests.counter import EUR, Counter, greens, notices
 from tests.unit.tap_scenarios import balance, scenario
 
-GIVEN_UP = {
-    "a line that cannot be meant": Counter.mistype,
-    "void, where nothing was sold": Counter.void_last,
-    "cancel": Counter.cancel,
-    "served, where nothing was asked": Counter.served,
-    "not served, where nothing was asked": Counter.not_served,
-}
 
-
-def said(screens: list[Screen]) -> str:
+def render(screens: list[Screen]) -> str:
     return " ".join(format_line(screen, EUR) for screen in screens)
 
 
-def later(bar: Counter, seconds: float) -> None:
+def advance(bar: Counter, seconds: float) -> None:
     bar.now_us += round(seconds * 1_000_000)
 
 
 @pytest.mark.proves("C1")
 @scenario
-def test_whatever_staff_types_next_ends_the_order_that_waits_and_names_it(world: World, bar: Counter) -> None:
-    for way in GIVEN_UP.values():
+def test_any_command_ends_and_reports_the_armed_order(world, bar):
+    for action in (Counter.mistype, Counter.void_last, Counter.cancel, Counter.served, Counter.not_served):
         bar.sale(900)
-        answer = way(bar)
-        assert "EUR 9.00" in said(answer) and "not charged" in said(answer).replace("Nothing was", "not")
+        output = action(bar)
+        assert "EUR 9.00" in render(output) and "not charged" in render(output).replace("Nothing was", "not")
         assert isinstance(bar.machine.phase, Idle)
         assert not greens(bar.hold(world.chip(2000)))
 
 
 @pytest.mark.proves("C1")
 @scenario
-def test_second_order_replaces_the_first_and_says_so(world: World, bar: Counter) -> None:
+def test_second_order_replaces_the_first_and_says_so(world, bar):
     bar.sale(90)
     bar.sale(10)
     (_, armed) = bar.screens
@@ -58,12 +50,12 @@ def test_second_order_replaces_the_first_and_says_so(world: World, bar: Counter)
 
 @pytest.mark.proves("C1")
 @scenario
-def test_order_whose_guest_does_not_come_ends_by_itself(world: World, bar: Counter) -> None:
+def test_armed_order_times_out(world, bar):
     bar.sale(900)
-    later(bar, ORDER_TIMEOUT_S)
+    advance(bar, ORDER_TIMEOUT_S)
     assert greens(bar.hold(world.chip(2000))), "in time"
     bar.ring(Operation.TOP_UP, 5000)
-    later(bar, ORDER_TIMEOUT_S + 1)
+    advance(bar, ORDER_TIMEOUT_S + 1)
     chip = world.chip(2000)
     assert notices(bar.hold(chip)) == [TapNotice.WAITED_TOO_LONG] and balance(bar, chip) == 2000
     bar.sale(900)
@@ -73,15 +65,13 @@ def test_order_whose_guest_does_not_come_ends_by_itself(world: World, bar: Count
 
 
 @scenario
-def test_order_that_was_begun_is_ended_by_its_wristband_however_late_and_by_nothing_typed(
-    world: World, bar: Counter
-) -> None:
+def test_torn_tap_survives_timeouts_and_invalid_commands(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
-    later(bar, 100 * ORDER_TIMEOUT_S)
-    for way in (Counter.mistype, Counter.void_last):
-        assert "EUR 6.50 is not finished" in said(way(bar))
+    advance(bar, 100 * ORDER_TIMEOUT_S)
+    for action in (Counter.mistype, Counter.void_last):
+        assert "EUR 6.50 is not finished" in render(action(bar))
         assert isinstance(bar.machine.phase, Unfinished)
     bar.restart()
     [green] = greens(bar.hold(chip))
@@ -89,17 +79,17 @@ def test_order_that_was_begun_is_ended_by_its_wristband_however_late_and_by_noth
 
 
 @scenario
-def test_order_that_stays_after_another_one_ended_is_named(world: World, bar: Counter) -> None:
+def test_order_that_stays_after_another_one_ended_is_named(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
     bar.sale(500)
     screens = bar.hold(chip)
-    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED] and "EUR 5.00 still waits" in said(screens)
+    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED] and "EUR 5.00 still waits" in render(screens)
 
 
 @scenario
-def test_question_that_is_open_stays_and_the_order_behind_it_ends(world: World, bar: Counter) -> None:
+def test_invalid_command_ends_the_queued_order_but_keeps_the_confirmation(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -107,15 +97,15 @@ def test_question_that_is_open_stays_and_the_order_behind_it_ends(world: World, 
     other.hold(chip)
     bar.sale(150)
     bar.hold(chip)
-    answer = said(bar.mistype())
-    assert "EUR 1.50 waits no more" in answer and "EUR 6.50 is not finished" in answer
+    output = render(bar.mistype())
+    assert "EUR 1.50 waits no more" in output and "EUR 6.50 is not finished" in output
     assert isinstance(bar.machine.phase, ConfirmingServed)
     bar.served()
     assert isinstance(bar.machine.phase, Idle)
 
 
 @scenario
-def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world: World, bar: Counter) -> None:
+def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world, bar):
     bar.sale(650)
     bar.hold(world.chip(2000), killed_before=Show)
     bar.restart()
@@ -125,7 +115,7 @@ def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world: Wo
 
 
 @pytest.mark.proves("C1")
-def test_void_cancels_an_armed_order_before_it_refunds_a_sale(world: World, bar: Counter) -> None:
+def test_void_cancels_an_armed_order_before_it_refunds_a_sale(world, bar):
     """The guest who paid the round before may be the one who orders again: he must not be given that money."""
     chip = world.chip(2000)
     bar.sale(650)
@@ -139,7 +129,7 @@ def test_void_cancels_an_armed_order_before_it_refunds_a_sale(world: World, bar:
 
 
 @pytest.mark.proves("C1")
-def test_order_that_waits_for_a_check_is_not_paid_by_the_next_guest(world: World, bar: Counter) -> None:
+def test_order_that_waits_for_a_check_is_not_paid_by_the_next_guest(world, bar):
     chip, other = world.chip(2000), world.chip(2000)
     bar.backing = SettlementStatus(recent_taps=1000)
     bar.sale(650)
@@ -149,12 +139,12 @@ def test_order_that_waits_for_a_check_is_not_paid_by_the_next_guest(world: World
     assert greens(bar.hold(chip)) and balance(bar, other) == 2000
 
 
-def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(world: World, bar: Counter) -> None:
+def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
-    answer = said(bar.cancel())
-    assert "Nothing was charged" not in answer and "may show it" in answer and "correct" in answer
+    output = render(bar.cancel())
+    assert "Nothing was charged" not in output and "may show it" in output and "correct" in output
     assert balance(bar, chip) == 2000
 
 
@@ -172,7 +162,7 @@ def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(wo
         ("Served", Served()),
     ],
 )
-def test_words_and_amounts_are_read_as_people_type_them(typed: str, command: object) -> None:
+def test_words_and_amounts_are_read_as_people_type_them(typed, command):
     assert parse_command(typed, EUR) == command
 
 
@@ -185,6 +175,6 @@ def test_words_and_amounts_are_read_as_people_type_them(typed: str, command: obj
         ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
     ],
 )
-def test_invalid_command_is_rejected_with_the_reason(typed: str, why: str) -> None:
+def test_invalid_command_is_rejected_with_the_reason(typed, why):
     with pytest.raises(LocalError, match=why):
         parse_command(typed, EUR)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -21,18 +20,18 @@ from reader.tap.events import Screen, TapNotice
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
-from tests.counter import CAP_MINOR, Chip, Counter, World, greens, notices, reds
+from tests.counter import CAP_MINOR, Chip, Counter, greens, notices, reds
 from tests.factory import LogWriter, Venue, Wristband
 
 CEILING_MINOR = 3 * CAP_MINOR
 
 
-def does(counter: Counter, chip: Chip, operation: Operation, amount_minor: int = 0) -> list[Screen]:
+def perform(counter: Counter, chip: Chip, operation: Operation, amount_minor: int = 0) -> list[Screen]:
     counter.ring(operation, amount_minor)
     return counter.hold(chip)
 
 
-def answer(counter: Counter, chip: Chip, allowed_minor: int) -> CheckResponse:
+def approval(counter: Counter, chip: Chip, allowed_minor: int) -> CheckResponse:
     view = counter.presented(chip).view
     assert isinstance(view, ValidWristband)
     return CheckResponse(chip.card, record_hash(view.record.encode()), CheckVerdict.ALLOWED, allowed_minor, 9, b"")
@@ -43,15 +42,13 @@ def answer(counter: Counter, chip: Chip, allowed_minor: int) -> CheckResponse:
 
 @pytest.mark.proves("C2", "S1.7")
 @pytest.mark.parametrize("is_small", [False, True], ids=["ISO-DEP", "NTAG"])
-def test_made_up_balance_ends_at_the_ceiling_however_often_it_is_written_anew(
-    world: World, bar: Counter, is_small: bool
-) -> None:
-    """Each of these wristbands is the same one, written anew with a key of the event: nothing is used up on it."""
+def test_rewritten_forged_balance_stops_at_the_ceiling(world, bar, is_small):
+    """Models one wristband that is repeatedly rewritten with a stolen key, which resets its offline counters."""
     spent = 0
     for _ in range(9):
-        made_up = world.chip(40_000, is_small=is_small)
+        forged = world.chip(40_000, is_small=is_small)
         bar.backing = SettlementStatus(settled=False, account_minor=100 - spent)
-        spent += sum(green.intent.amount_minor for green in greens(does(bar, made_up, Operation.SALE, CAP_MINOR)))
+        spent += sum(green.intent.amount_minor for green in greens(perform(bar, forged, Operation.SALE, CAP_MINOR)))
     assert spent == CEILING_MINOR
     assert notices(bar.screens)[-1] is TapNotice.CHECK_NEEDED and bar.asked[-1].limit is Limit.CEILING
 
@@ -60,30 +57,28 @@ def test_made_up_balance_ends_at_the_ceiling_however_often_it_is_written_anew(
 
 
 @pytest.mark.proves("C2")
-def test_payout_beyond_the_account_known_here_asks_first_and_follows_the_answer(world: World, bar: Counter) -> None:
+def test_payout_above_the_known_balance_needs_an_online_check(world, bar):
     chip = world.chip(4000)
     bar.backing = SettlementStatus(account_minor=3999)
-    assert notices(does(bar, chip, Operation.PAYOUT)) == [TapNotice.CHECK_NEEDED]
-    bar.backing = SettlementStatus(response=answer(bar, chip, 4000), account_minor=3999)
+    assert notices(perform(bar, chip, Operation.PAYOUT)) == [TapNotice.CHECK_NEEDED]
+    bar.backing = SettlementStatus(response=approval(bar, chip, 4000), account_minor=3999)
     assert greens(bar.hold(chip))
     bar.backing = SettlementStatus(account_minor=4000)
-    assert greens(does(bar, world.chip(4000), Operation.PAYOUT))
+    assert greens(perform(bar, world.chip(4000), Operation.PAYOUT))
 
 
 @pytest.mark.proves("C2")
-def test_payout_is_refused_where_the_service_has_the_question_and_cannot_say(world: World, bar: Counter) -> None:
+def test_payout_is_declined_if_the_online_check_is_undecided(world, bar):
     bar.backing = SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE, account_minor=0)
-    (red,) = reds(does(bar, world.chip(4000), Operation.PAYOUT))
+    (red,) = reds(perform(bar, world.chip(4000), Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED and "Hand nothing out" in red.refusal.staff
     assert "another payment" not in red.refusal.staff
 
 
-def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_limits(
-    world: World, bar: Counter
-) -> None:
+def test_offline_payout_is_subject_to_the_offline_limits(world, bar):
     bar.backing = SettlementStatus(is_reachable=False, account_minor=0)
-    assert greens(does(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
-    (red,) = reds(does(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
+    assert greens(perform(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
+    (red,) = reds(perform(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
     assert "Hand nothing out" in red.refusal.staff and "till" not in red.refusal.attendee
 
@@ -92,18 +87,18 @@ def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_li
 
 
 @pytest.mark.proves("C2")
-def test_till_keeps_its_cap_on_a_payout_whatever_the_service_answers(world: World, bar: Counter) -> None:
+def test_till_keeps_its_cap_on_a_payout_whatever_the_service_answers(world, bar):
     rich = world.chip(10 * CAP_MINOR + 1)
-    bar.backing = SettlementStatus(response=answer(bar, rich, 1_000_000))
-    (red,) = reds(does(bar, rich, Operation.PAYOUT))
+    bar.backing = SettlementStatus(response=approval(bar, rich, 1_000_000))
+    (red,) = reds(perform(bar, rich, Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.OVER_TILL_CAP
     assert "at most EUR 500.00 in one tap" in red.refusal.staff and "Hand nothing out" in red.refusal.staff
 
 
-def test_till_puts_no_more_on_a_wristband_than_its_cap(world: World, bar: Counter) -> None:
-    assert greens(does(bar, world.chip(0), Operation.TOP_UP, 10 * CAP_MINOR))
+def test_till_puts_no_more_on_a_wristband_than_its_cap(world, bar):
+    assert greens(perform(bar, world.chip(0), Operation.TOP_UP, 10 * CAP_MINOR))
     for operation in (Operation.TOP_UP, Operation.ISSUE):
-        (red,) = reds(does(bar, world.chip(0), operation, 10 * CAP_MINOR + 1))
+        (red,) = reds(perform(bar, world.chip(0), operation, 10 * CAP_MINOR + 1))
         assert red.refusal.reason is DeclineReason.OVER_TILL_CAP and "in parts" in red.refusal.staff
 
 
@@ -112,7 +107,7 @@ TILL = VENUE.device("till", Role.READER, Role.TILL)
 SETTLEMENT = VENUE.device("settlement", Role.SETTLEMENT)
 
 
-async def test_restart_of_a_till_does_not_begin_its_count_anew(tmp_path: Path) -> None:
+async def test_till_totals_survive_a_restart(tmp_path):
     directory, band = TILL.write_directory(tmp_path / "till"), Wristband(VENUE, 1)
     counts = []
     for amount in (2000, 500):
@@ -125,24 +120,21 @@ async def test_restart_of_a_till_does_not_begin_its_count_anew(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(("before", "left"), [(100, "EUR 0.50"), (200, "EUR 0.00")])
-def test_till_that_put_all_it_may_on_wristbands_says_so_and_still_pays_out(
-    world: World, bar: Counter, before: int, left: str
-) -> None:
-    assert world.terms is not None
+def test_till_at_its_top_up_cap_still_pays_out(world, bar, before, left):
     chip = world.chip(1000)
     world.terms = replace(world.terms, stated=ConfiguredLimits(till_top_ups_cap_minor=150))
     bar.signed = {0: TillTotals(till_top_ups_minor=before)}
-    (red,) = reds(does(bar, chip, Operation.TOP_UP, 51))
+    (red,) = reds(perform(bar, chip, Operation.TOP_UP, 51))
     assert red.refusal.reason is DeclineReason.OVER_TILL_CAP
     assert f"this one has {left} left" in red.refusal.staff and "another till" in red.refusal.staff
-    assert greens(does(bar, chip, Operation.PAYOUT))
+    assert greens(perform(bar, chip, Operation.PAYOUT))
 
 
-# -- What a receipt says -----------------------------------------------------------------------------------------------
+# -- Acknowledgements -- -----------------------------------------------------------------------------------------------
 
 
 class Bar:
-    """What a bar knows of a wristband: all entries of these logs, and the receipts for them."""
+    """A reader's views with all entries of these logs and their acknowledgements."""
 
     def __init__(self, *logs: LogWriter) -> None:
         self.views = DeviceViews(VENUE.root)
@@ -150,7 +142,7 @@ class Bar:
         for log in logs:
             genesis = parse_genesis(log.entries[0], VENUE.root)
             self.views.fold(validate_batch(log.log_id, log.entries), genesis, None)
-            self.views.receipts.fold(receipt_for(log))
+            self.views.receipts.fold(acknowledge(log))
         while self.views.receipts.verify_next():
             pass
 
@@ -159,8 +151,7 @@ class Bar:
         return self.venue.settlement_status(band.card, band.record)
 
 
-def receipt_for(log: LogWriter) -> bytes:
-    """The settlement service has all of this log."""
+def acknowledge(log: LogWriter) -> bytes:
     receipt = Acknowledgement(
         log_id=log.log_id,
         head_seq=log.head_seq,
@@ -177,7 +168,7 @@ def receipt_for(log: LogWriter) -> bytes:
 
 
 @pytest.mark.proves("C2")
-def test_receipt_for_a_sale_does_not_renew_money_that_was_made_up() -> None:
+def test_receipt_for_a_sale_does_not_renew_money_that_was_made_up():
     log, band = LogWriter(TILL), Wristband(VENUE, 2)
     band.issue(log, 100)
     band.tap(LogWriter(TILL, number=7), Operation.TOP_UP, 500_000)  # in no log that others ever see
@@ -188,7 +179,7 @@ def test_receipt_for_a_sale_does_not_renew_money_that_was_made_up() -> None:
     assert (backing.settled, backing.account_minor) == (False, -4950)
 
 
-def test_wristband_whose_top_up_died_with_a_till_goes_on_as_soon_as_it_is_topped_up_again() -> None:
+def test_new_top_up_compensates_for_a_lost_one():
     log, band = LogWriter(TILL), Wristband(VENUE, 3)
     band.issue(log, 2000)
     band.top_up(LogWriter(TILL, number=8), 1000)
@@ -201,38 +192,35 @@ def test_wristband_whose_top_up_died_with_a_till_goes_on_as_soon_as_it_is_topped
 # -- Top-ups that could not be spent -----------------------------------------------------------------------------------
 
 
-def test_till_takes_no_money_that_could_not_be_spent_there(world: World, bar: Counter) -> None:
+def test_till_takes_no_money_that_could_not_be_spent_there(world, bar):
     chip = world.chip(20_000)
     bar.backing = SettlementStatus(is_reachable=False)
-    (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
+    (red,) = reds(perform(bar, chip, Operation.TOP_UP, 1000))
     assert "take no money" in red.refusal.staff and "keep your money" in red.refusal.attendee
     assert not bar.taps and len(bar.asked) == 1, "a courier may carry the question"
-    assert greens(does(bar, world.chip(14_999), Operation.TOP_UP, 1000))
+    assert greens(perform(bar, world.chip(14_999), Operation.TOP_UP, 1000))
     bar.backing = SettlementStatus()
-    assert greens(does(bar, chip, Operation.TOP_UP, 1000)), "the office will answer when it is spent"
+    assert greens(perform(bar, chip, Operation.TOP_UP, 1000)), "the office will answer when it is spent"
 
 
-def test_wristband_of_two_periods_ago_is_not_topped_up_where_nobody_can_renew_it(world: World, bar: Counter) -> None:
+def test_wristband_of_two_periods_ago_is_not_topped_up_where_nobody_can_renew_it(world, bar):
     chip = world.chip(1000)
-    assert world.terms is not None
     world.terms = replace(world.terms, stated=ConfiguredLimits(period=2))
     bar.backing = SettlementStatus(is_reachable=False)
-    (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
+    (red,) = reds(perform(bar, chip, Operation.TOP_UP, 1000))
     assert "has not heard of this wristband for too long" in red.refusal.staff
     bar.backing = SettlementStatus(settled=True, is_reachable=False)
-    assert greens(does(bar, chip, Operation.TOP_UP, 1000))
+    assert greens(perform(bar, chip, Operation.TOP_UP, 1000))
 
 
-def test_money_that_the_service_will_not_know_of_is_asked_about_before_more_is_taken(
-    world: World, bar: Counter
-) -> None:
+def test_unbacked_balance_needs_an_online_check_before_a_top_up(world, bar):
     """A till died with a top-up: at a limit the service has no answer about this wristband."""
     chip = world.chip(CEILING_MINOR + 2)
-    assert greens(does(bar, chip, Operation.SALE, 1))
+    assert greens(perform(bar, chip, Operation.SALE, 1))
     bar.backing = SettlementStatus(account_minor=CEILING_MINOR)
-    assert notices(does(bar, chip, Operation.TOP_UP, 1000)) == [TapNotice.CHECK_NEEDED]
+    assert notices(perform(bar, chip, Operation.TOP_UP, 1000)) == [TapNotice.CHECK_NEEDED]
     bar.backing = replace(bar.backing, check_state=OnlineCheckState.UNKNOWN_THERE)
     (red,) = reds(bar.hold(chip))
     assert "take no money" in red.refusal.staff
     bar.cancel()
-    assert greens(does(bar, chip, Operation.REFUND, 100)), "what is given back costs the guest nothing"
+    assert greens(perform(bar, chip, Operation.REFUND, 100)), "what is given back costs the guest nothing"

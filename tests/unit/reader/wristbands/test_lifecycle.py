@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -17,12 +16,12 @@ from reader.display import balance_text
 from reader.tap.events import Balance, DropIntent, TapNotice
 from reader.tap.phases import Armed, Idle
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import EUR, Counter, World, greens, notices, reds
+from tests.counter import EUR, greens, notices, reds
 from tests.unit.tap_scenarios import balance, declined, scenario
 
 
 @scenario
-def test_the_last_sale_is_taken_back_on_the_wristband_that_paid_it(world: World, bar: Counter) -> None:
+def test_void_applies_only_to_the_wristband_that_paid(world, bar):
     chip, other = world.chip(2000), world.chip(3000)
     sold = bar.sale(650)
     bar.hold(chip)
@@ -36,7 +35,7 @@ def test_the_last_sale_is_taken_back_on_the_wristband_that_paid_it(world: World,
 
 
 @scenario
-def test_nothing_sold_nothing_to_take_back(world: World, bar: Counter) -> None:
+def test_void_needs_a_sale_and_is_idempotent(world, bar):
     assert notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID]
     bar.sale(650)
     assert greens(bar.hold(world.chip(2000)))
@@ -44,7 +43,7 @@ def test_nothing_sold_nothing_to_take_back(world: World, bar: Counter) -> None:
 
 
 @scenario
-def test_an_unfinished_order_is_cancelled_and_not_taken_back(world: World, bar: Counter) -> None:
+def test_unfinished_order_blocks_a_void(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     bar.sale(650)
     bar.hold(chip)
@@ -57,7 +56,7 @@ def test_an_unfinished_order_is_cancelled_and_not_taken_back(world: World, bar: 
     assert notices(bar.void_last()) == [TapNotice.ASK_SERVED]
 
 
-def test_a_sale_taken_back_whose_green_light_nobody_saw_is_not_called_paid_again(world: World, bar: Counter) -> None:
+def test_voided_sale_is_not_reported_as_paid_after_a_restart(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, killed_before=DropIntent)
@@ -69,7 +68,7 @@ def test_a_sale_taken_back_whose_green_light_nobody_saw_is_not_called_paid_again
 
 @pytest.mark.proves("B5")
 @scenario
-def test_a_torn_top_up_is_cancelled_only_if_the_wristband_does_not_show_it(world: World, bar: Counter) -> None:
+def test_a_torn_top_up_is_cancelled_only_if_the_wristband_does_not_show_it(world, bar):
     for is_written, left in ((False, 1000), (True, 3000)):
         chip = world.chip(1000)
         bar.ring(Operation.TOP_UP, 2000)
@@ -84,7 +83,7 @@ def test_a_torn_top_up_is_cancelled_only_if_the_wristband_does_not_show_it(world
         assert balance(bar, chip) == left and not bar.stored
 
 
-def test_a_torn_void_is_finished_once(world: World, bar: Counter) -> None:
+def test_a_torn_void_is_finished_once(world, bar):
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip)
@@ -94,7 +93,7 @@ def test_a_torn_void_is_finished_once(world: World, bar: Counter) -> None:
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000 and len(bar.taps) == 2
 
 
-def test_a_torn_void_whose_wristband_was_used_since_needs_no_answer(world: World, bar: Counter) -> None:
+def test_a_torn_void_whose_wristband_was_used_since_needs_no_answer(world, bar):
     other, chip = world.counter("bar B"), world.chip(2000)
     for order in (None, 100):
         bar.sale(650)
@@ -109,7 +108,7 @@ def test_a_torn_void_whose_wristband_was_used_since_needs_no_answer(world: World
     assert isinstance(bar.machine.phase, Armed) and balance(bar, chip) == 1800
 
 
-def test_a_payout_is_all_that_is_left_and_a_second_one_is_nothing(world: World, bar: Counter) -> None:
+def test_payout_empties_the_wristband(world, bar):
     chip = world.chip(1750)
     bar.ring(Operation.PAYOUT, 0)
     [green] = greens(bar.hold(chip))
@@ -120,7 +119,7 @@ def test_a_payout_is_all_that_is_left_and_a_second_one_is_nothing(world: World, 
     assert reds(bar.hold(world.chip(0)))[0].refusal.reason is DeclineReason.NO_BALANCE_YET
 
 
-def test_a_payout_rung_up_again_after_a_tear_is_that_payout(world: World, bar: Counter) -> None:
+def test_repeated_payout_resumes_the_torn_tap(world, bar):
     chip = world.chip(1750)
     first = bar.ring(Operation.PAYOUT, 0)
     bar.hold(chip, away_after_write=True)
@@ -129,7 +128,7 @@ def test_a_payout_rung_up_again_after_a_tear_is_that_payout(world: World, bar: C
     assert isinstance(bar.machine.phase, Idle) and bar.taps == [first]
 
 
-def test_a_lost_wristband_is_replaced_and_dead(world: World, bar: Counter) -> None:
+def test_a_lost_wristband_is_replaced_and_dead(world, bar):
     lost, new = world.chip(2000), world.chip(0)
     bar.sale(650)
     bar.hold(lost)
@@ -145,7 +144,7 @@ def test_a_lost_wristband_is_replaced_and_dead(world: World, bar: Counter) -> No
 
 @pytest.mark.parametrize("is_small", [False, True])
 @pytest.mark.parametrize("amount_minor", [0, 2000])
-def test_a_new_wristband_is_issued_once_with_money_or_without(world: World, amount_minor: int, is_small: bool) -> None:
+def test_a_new_wristband_is_issued_once_with_money_or_without(world, amount_minor, is_small):
     bar, chip = world.counter("bar A"), world.chip(0, is_small=is_small)
     bar.ring(Operation.ISSUE, amount_minor)
     [green] = greens(bar.hold(chip))
@@ -160,7 +159,7 @@ def test_a_new_wristband_is_issued_once_with_money_or_without(world: World, amou
     assert world.conflicts() == 0
 
 
-def test_a_wristband_of_another_event_is_called_that_and_not_in_use(world: World, bar: Counter) -> None:
+def test_issue_on_another_events_wristband_reports_the_wrong_event(world, bar):
     chip = world.chip(2000)
     assert world.terms is not None
     world.terms = replace(world.terms, event=b"2030")
@@ -169,9 +168,7 @@ def test_a_wristband_of_another_event_is_called_that_and_not_in_use(world: World
 
 
 @pytest.mark.parametrize("torn", [{"torn_after": 50}, {"away_after_write": True}])
-def test_a_torn_issue_is_finished_when_the_wristband_is_held_again(
-    world: World, bar: Counter, torn: dict[str, Any]
-) -> None:
+def test_a_torn_issue_is_finished_when_the_wristband_is_held_again(world, bar, torn):
     chip = world.chip(0)
     bar.ring(Operation.ISSUE, 0)
     assert notices(bar.hold(chip, **torn)) == [TapNotice.HOLD_AGAIN]
@@ -179,9 +176,7 @@ def test_a_torn_issue_is_finished_when_the_wristband_is_held_again(
 
 
 @pytest.mark.parametrize("amount_minor", [0, 2000])
-def test_a_torn_issue_used_since_asks_for_the_cash_only_where_there_was_some(
-    world: World, bar: Counter, amount_minor: int
-) -> None:
+def test_a_torn_issue_used_since_asks_for_the_cash_only_where_there_was_some(world, bar, amount_minor):
     other, chip = world.counter("bar B"), world.chip(0)
     bar.ring(Operation.ISSUE, amount_minor)
     bar.hold(chip, away_after_write=True)
@@ -197,17 +192,16 @@ def test_a_torn_issue_used_since_asks_for_the_cash_only_where_there_was_some(
 @pytest.mark.parametrize(
     "operation", [Operation.REFUND, Operation.PAYOUT, Operation.REISSUE, Operation.TOP_UP, Operation.ISSUE]
 )
-def test_a_bar_that_is_no_till_moves_no_money_but_its_own(world: World, operation: Operation) -> None:
+def test_till_operations_require_the_till_role(world, operation):
     bar, chip = world.counter("bar B", Role.READER), world.chip(2000)
     bar.ring(operation, 500, b"\x01" + bytes(41) if operation is Operation.REISSUE else b"")
-    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
+    [red] = reds(bar.hold(chip))
+    assert red.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
 
 
 @pytest.mark.proves("B5")
 @pytest.mark.parametrize("is_small", [False, True])
-def test_a_guest_who_was_not_served_has_the_money_again_and_a_till_corrects_the_wristband(
-    world: World, bar: Counter, is_small: bool
-) -> None:
+def test_aborted_sale_is_credited_and_a_till_corrects_the_wristband(world, bar, is_small):
     chip = world.chip(2000, is_small=is_small)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
@@ -228,7 +222,7 @@ def test_a_guest_who_was_not_served_has_the_money_again_and_a_till_corrects_the_
 
 
 @pytest.mark.proves("S2.16")
-def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world: World, bar: Counter) -> None:
+def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world, bar):
     chip = world.chip(2000)
     for amount in (100, 200, 300, 400, 500):
         bar.sale(amount)
@@ -243,7 +237,7 @@ def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world
     assert signed == [500, 400, 300, 200, 100], "each line names the signed entry that it is"
 
 
-def test_a_spare_reader_sees_on_the_wristband_what_was_paid_at_the_dead_one(world: World, bar: Counter) -> None:
+def test_statement_includes_an_unreplicated_payment_from_the_wristband(world, bar):
     apart = WristbandsView()
     world.fold(world._bank_log, 0, apart)
     chip, dead = world.chip(2000), world.counter("dead", view=apart)
@@ -253,9 +247,6 @@ def test_a_spare_reader_sees_on_the_wristband_what_was_paid_at_the_dead_one(worl
     [seen] = bar.hold(chip)
     assert isinstance(seen, Balance)
     newest, top_up = seen.account.lines
-    assert (newest.operation, newest.change_minor, newest.device_name) == (
-        None,
-        -650,
-        key_id(dead.signer.public_key).hex(),
-    )
+    assert (newest.operation, newest.change_minor) == (None, -650)
+    assert newest.device_name == key_id(dead.signer.public_key).hex()
     assert (top_up.change_minor, seen.account.shortfall_minor) == (2000, 0)

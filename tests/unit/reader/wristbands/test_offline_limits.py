@@ -26,8 +26,7 @@ from tests.factory import LogWriter, Wristband
 MINUTE_US = 60_000_000
 
 
-def limited(world: World, **limits: int) -> None:
-    assert world.terms is not None
+def set_limits(world: World, **limits: int) -> None:
     world.terms = replace(world.terms, stated=ConfiguredLimits(**limits))
 
 
@@ -36,7 +35,7 @@ def buy(bar: Counter, chip: Chip, amount_minor: int) -> list[Screen]:
     return bar.hold(chip)
 
 
-def answer(chip: Chip, verdict: CheckVerdict = CheckVerdict.ALLOWED, allowed_minor: int = 0) -> CheckResponse:
+def check_response(chip: Chip, verdict: CheckVerdict = CheckVerdict.ALLOWED, allowed_minor: int = 0) -> CheckResponse:
     newest = max((slot for slot in chip.slots if any(slot)), key=lambda slot: record_of(slot).seq)
     return CheckResponse(chip.card, record_hash(newest), verdict, allowed_minor, 9, b"")
 
@@ -46,18 +45,18 @@ def answer(chip: Chip, verdict: CheckVerdict = CheckVerdict.ALLOWED, allowed_min
 
 @pytest.mark.proves("S1.5")
 @pytest.mark.proves("S1.7")
-def test_cumulative_ceiling_counts_what_was_spent_at_all_bars_together(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=1000)
+def test_cumulative_ceiling_counts_what_was_spent_at_all_bars_together(world, bar):
+    set_limits(world, offline_ceiling_minor=1000)
     other, chip = world.counter("bar B"), world.chip(5000)
     assert greens(buy(other, chip, 600)) and greens(buy(bar, chip, 400))
     assert notices(buy(bar, chip, 1)) == [TapNotice.CHECK_NEEDED]
     assert [request.limit for request in bar.asked] == [Limit.CEILING]
-    assert bar.asked[0].record_hash == answer(chip).record_hash
+    assert bar.asked[0].record_hash == check_response(chip).record_hash
 
 
 @pytest.mark.proves("S1.21")
-def test_taps_are_counted_by_the_wristbands_own_signed_seq(world: World, bar: Counter) -> None:
-    limited(world, offline_taps_max=3)
+def test_taps_are_counted_by_the_wristbands_own_signed_seq(world, bar):
+    set_limits(world, offline_taps_max=3)
     chip = world.chip(5000)
     for _ in range(3):
         assert greens(buy(bar, chip, 1))
@@ -65,11 +64,11 @@ def test_taps_are_counted_by_the_wristbands_own_signed_seq(world: World, bar: Co
     assert bar.asked[0].limit is Limit.TAPS
 
 
-def test_an_allowance_of_an_earlier_venue_period_runs_out(world: World, bar: Counter) -> None:
+def test_offline_limits_expire_after_two_periods(world, bar):
     chip = world.chip(5000)
-    limited(world, period=1)
+    set_limits(world, period=1)
     assert greens(buy(bar, chip, 1))
-    limited(world, period=2)
+    set_limits(world, period=2)
     assert notices(buy(bar, chip, 1)) == [TapNotice.CHECK_NEEDED]
     assert bar.asked[0].limit is Limit.PERIOD
     fresh = world.chip(5000)
@@ -77,8 +76,8 @@ def test_an_allowance_of_an_earlier_venue_period_runs_out(world: World, bar: Cou
 
 
 @pytest.mark.proves("S1.6")
-def test_many_taps_in_a_short_time_are_checked(world: World, bar: Counter) -> None:
-    limited(world, velocity_taps_max=4)
+def test_many_taps_in_a_short_time_are_checked(world, bar):
+    set_limits(world, velocity_taps_max=4)
     chip = world.chip(5000)
     bar.backing = SettlementStatus(settled=True, recent_taps=3)
     assert greens(buy(bar, chip, 1))
@@ -87,8 +86,8 @@ def test_many_taps_in_a_short_time_are_checked(world: World, bar: Counter) -> No
     assert bar.asked[0].limit is Limit.VELOCITY
 
 
-def test_a_top_up_waits_for_no_answer_where_one_can_be_had_later(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=0, offline_taps_max=0, velocity_taps_max=1)
+def test_top_up_needs_no_online_check_while_the_service_is_reachable(world, bar):
+    set_limits(world, offline_ceiling_minor=0, offline_taps_max=0, velocity_taps_max=1)
     chip = world.chip(5000)
     bar.ring(Operation.TOP_UP, 1000)
     assert greens(bar.hold(chip))
@@ -98,8 +97,8 @@ def test_a_top_up_waits_for_no_answer_where_one_can_be_had_later(world: World, b
 
 
 @pytest.mark.proves("S1.3")
-def test_a_settled_record_begins_a_new_allowance(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=1000, period=3)
+def test_acknowledged_record_resets_the_offline_limits(world, bar):
+    set_limits(world, offline_ceiling_minor=1000, period=3)
     chip = world.chip(5000)
     assert greens(buy(bar, chip, 900))
     bar.backing = SettlementStatus(settled=True)
@@ -113,33 +112,33 @@ def test_a_settled_record_begins_a_new_allowance(world: World, bar: Counter) -> 
 
 
 @pytest.mark.proves("S1.7")
-def test_the_answer_lets_the_same_order_through_and_renews(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=1000)
+def test_approved_check_completes_the_order_and_resets_the_limits(world, bar):
+    set_limits(world, offline_ceiling_minor=1000)
     chip = world.chip(5000)
     buy(bar, chip, 1000)
     assert notices(buy(bar, chip, 700)) == [TapNotice.CHECK_NEEDED]
     assert isinstance(bar.machine.phase, Armed)
     bar.backing = SettlementStatus(check_state=OnlineCheckState.WAITING)
     assert notices(bar.hold(chip)) == [TapNotice.CHECK_NEEDED] and len(bar.asked) == 1, "asked once"
-    bar.backing = SettlementStatus(response=answer(chip, allowed_minor=4000))
+    bar.backing = SettlementStatus(response=check_response(chip, allowed_minor=4000))
     (green,) = greens(bar.hold(chip))
     assert (green.balance_minor, record_of(green.intent.written).offline_spent) == (3300, 700)
 
 
-def test_the_venues_books_bound_what_an_answer_allows(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=0)
+def test_ledger_balance_caps_an_approved_check(world, bar):
+    set_limits(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
-    bar.backing = SettlementStatus(response=answer(chip, allowed_minor=300))
+    bar.backing = SettlementStatus(response=check_response(chip, allowed_minor=300))
     (red,) = reds(buy(bar, chip, 301))
     assert red.refusal.reason is DeclineReason.NOT_IN_THE_BOOKS and "EUR 3.00" in red.refusal.staff
     assert greens(buy(bar, chip, 300))
 
 
 @pytest.mark.parametrize("verdict", list(CheckVerdict)[1:])
-def test_refused_online_check_ends_the_order_with_its_reason(world: World, bar: Counter, verdict: CheckVerdict) -> None:
-    limited(world, offline_ceiling_minor=0)
+def test_refused_online_check_ends_the_order_with_its_reason(world, bar, verdict):
+    set_limits(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
-    bar.backing = SettlementStatus(response=answer(chip, verdict))
+    bar.backing = SettlementStatus(response=check_response(chip, verdict))
     (red,) = reds(buy(bar, chip, 1))
     assert red.refusal.reason is DeclineReason.CHECK_REFUSED and "Nothing was charged" in red.refusal.staff
     assert isinstance(bar.machine.phase, Idle)
@@ -147,108 +146,104 @@ def test_refused_online_check_ends_the_order_with_its_reason(world: World, bar: 
 
 @pytest.mark.proves("S1.7")
 @pytest.mark.parametrize(
-    ("backing", "said"),
+    ("backing", "message"),
     [
         (SettlementStatus(is_reachable=False), "the office cannot be reached now"),
         (SettlementStatus(check_state=OnlineCheckState.UNANSWERED), "the office has not answered"),
     ],
 )
-def test_without_a_path_the_sale_is_declined_with_what_to_do(
-    world: World, bar: Counter, backing: SettlementStatus, said: str
-) -> None:
-    limited(world, offline_ceiling_minor=0)
+def test_unanswered_check_declines_the_sale_with_advice(world, bar, backing, message):
+    set_limits(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
     bar.backing = backing
     (red,) = reds(buy(bar, chip, 1))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
-    assert said in red.refusal.staff and "another payment" in red.refusal.staff
+    assert message in red.refusal.staff and "another payment" in red.refusal.staff
     assert len(bar.asked) == (backing.check_state is OnlineCheckState.NOT_YET), (
         "a courier may carry the question all the same"
     )
     assert isinstance(bar.machine.phase, Idle)
 
 
-def test_usual_limits_follow_from_the_cap() -> None:
+def test_default_ceiling_derives_from_the_cap():
     assert ConfiguredLimits().with_cap(CAP_MINOR).ceiling_minor == 3 * CAP_MINOR
     assert ConfiguredLimits(offline_ceiling_minor=7).with_cap(CAP_MINOR).ceiling_minor == 7
 
 
-# -- Pace ----------------------------------------------------------------------------------------------------------
+# -- Velocity ------------------------------------------------------------------------------------------------------
 
 
-def test_velocity_counts_sequence_growth_from_any_reader() -> None:
-    pace = VelocityTracker()
-    pace.on_read(b"card", 5, 0)
-    assert pace.recent_taps(b"card", 9, MINUTE_US, 600) == 4
-    pace.on_read(b"card", 9, MINUTE_US)
-    assert pace.recent_taps(b"card", 10, 10 * MINUTE_US, 600) == 1, "the first reading is out of the window"
-    assert pace.recent_taps(b"other", 10, MINUTE_US, 600) == 0
+def test_velocity_counts_sequence_growth_from_any_reader():
+    velocity = VelocityTracker()
+    velocity.on_read(b"card", 5, 0)
+    assert velocity.recent_taps(b"card", 9, MINUTE_US, 600) == 4
+    velocity.on_read(b"card", 9, MINUTE_US)
+    assert velocity.recent_taps(b"card", 10, 10 * MINUTE_US, 600) == 1, "the first reading is out of the window"
+    assert velocity.recent_taps(b"other", 10, MINUTE_US, 600) == 0
 
 
-def test_velocity_adds_replicated_taps_before_the_first_read(world: World) -> None:
+def test_velocity_adds_replicated_taps_before_the_first_read(world):
     log = LogWriter(world.venue.device("bar B", Role.READER, Role.TILL))
-    band, pace = Wristband(world.venue, 7), VelocityTracker()
+    band, velocity = Wristband(world.venue, 7), VelocityTracker()
     band.issue(log, 5000)
     for at in range(3):
         band.sell(log, 100)
-        pace.on_batch_received(validate_batch(log.log_id, log.entries[-1:]), at * MINUTE_US)
-    assert band.record is not None
-    assert pace.recent_taps(band.card, band.record.seq, 3 * MINUTE_US, 600) == 3
-    pace.on_read(band.card, band.record.seq, 3 * MINUTE_US)
-    assert pace.recent_taps(band.card, band.record.seq + 1, 4 * MINUTE_US, 600) == 4
+        velocity.on_batch_received(validate_batch(log.log_id, log.entries[-1:]), at * MINUTE_US)
+    assert velocity.recent_taps(band.card, band.record.seq, 3 * MINUTE_US, 600) == 3
+    velocity.on_read(band.card, band.record.seq, 3 * MINUTE_US)
+    assert velocity.recent_taps(band.card, band.record.seq + 1, 4 * MINUTE_US, 600) == 4
 
 
-def test_replicated_backlog_is_not_a_burst(world: World) -> None:
+def test_replicated_backlog_is_not_a_burst(world):
     log = LogWriter(world.venue.device("bar B", Role.READER, Role.TILL))
-    band, pace = Wristband(world.venue, 7), VelocityTracker()
+    band, velocity = Wristband(world.venue, 7), VelocityTracker()
     band.issue(log, 5000)
     for _ in range(20):
         band.sell(log, 100)
-    pace.on_batch_received(validate_batch(log.log_id, log.entries), 0)
-    assert band.record is not None
-    assert pace.recent_taps(band.card, band.record.seq, 1, 600) == 1
+    velocity.on_batch_received(validate_batch(log.log_id, log.entries), 0)
+    assert velocity.recent_taps(band.card, band.record.seq, 1, 600) == 1
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 900)), max_size=60))
-def test_velocity_at_one_reader_is_the_number_of_taps_in_the_window(visits: list[tuple[int, int]]) -> None:
-    pace, now_s = VelocityTracker(), 0
-    seqs, made = dict.fromkeys(range(4), 1), list[tuple[int, int]]()
+def test_velocity_at_one_reader_is_the_number_of_taps_in_the_window(visits):
+    velocity, now_s = VelocityTracker(), 0
+    seqs, history = dict.fromkeys(range(4), 1), list[tuple[int, int]]()
     for number, pause_s in visits:
         now_s += pause_s
         card, now_us = bytes([number]), now_s * 1_000_000
-        expected = sum(one == number and at > now_s - 600 for one, at in made)
-        assert pace.recent_taps(card, seqs[number], now_us, 600) == expected
-        pace.on_read(card, seqs[number], now_us)
+        expected = sum(one == number and at > now_s - 600 for one, at in history)
+        assert velocity.recent_taps(card, seqs[number], now_us, 600) == expected
+        velocity.on_read(card, seqs[number], now_us)
         seqs[number] += 1
-        made.append((number, now_s))
+        history.append((number, now_s))
 
 
-def test_velocity_tracker_is_bounded() -> None:
-    pace = VelocityTracker()
+def test_velocity_tracker_is_bounded():
+    velocity = VelocityTracker()
     for at in range(VELOCITY_SAMPLES_MAX + 10):
-        pace.on_read(at.to_bytes(8, "big"), 1, at)
-    assert len(pace._expiry_queue) == len(pace._sightings) == VELOCITY_SAMPLES_MAX
+        velocity.on_read(at.to_bytes(8, "big"), 1, at)
+    assert len(velocity._expiry_queue) == len(velocity._sightings) == VELOCITY_SAMPLES_MAX
 
 
-# -- The desk ------------------------------------------------------------------------------------------------------
+# -- Online checks -------------------------------------------------------------------------------------------------
 
 
-def test_check_timeout_is_reported_once_and_a_late_response_too(world: World, bar: Counter) -> None:
-    limited(world, offline_ceiling_minor=0)
+def test_check_timeout_is_reported_once_and_a_late_response_too(world, bar):
+    set_limits(world, offline_ceiling_minor=0)
     chip = world.chip(5000)
     tap_id = bar.sale(1)
     bar.hold(chip)
     (request,) = bar.asked
-    desk, patience_us = OnlineCheckTracker(), int(CHECK_TIMEOUT_S * 1_000_000)
-    assert desk.state(request.card, request.record_hash, 0) is OnlineCheckState.NOT_YET
-    desk.add(request, tap_id, 0)
-    assert desk.awaited(tap_id) == request and desk.awaited(b"another order") is None
-    assert desk.poll(None, patience_us - 1, 0) is None
-    assert desk.state(request.card, request.record_hash, patience_us - 1) is OnlineCheckState.WAITING
-    assert [desk.poll(None, patience_us, 0), desk.poll(None, patience_us, 0)] == [OnlineCheckState.UNANSWERED, None]
-    assert desk.state(request.card, request.record_hash, patience_us) is OnlineCheckState.UNANSWERED
-    assert desk.is_unresponsive(0), "the next guest need not wait ten seconds to hear the same"
-    assert desk.state(request.card, request.record_hash, patience_us, acknowledged=1) is OnlineCheckState.UNKNOWN_THERE
-    assert not desk.is_unresponsive(1)
-    found = answer(chip, allowed_minor=1)
-    assert [desk.poll(found, patience_us, 1), desk.poll(found, patience_us, 1)] == [OnlineCheckState.ANSWERED, None]
+    checks, timeout_us = OnlineCheckTracker(), int(CHECK_TIMEOUT_S * 1_000_000)
+    assert checks.state(request.card, request.record_hash, 0) is OnlineCheckState.NOT_YET
+    checks.add(request, tap_id, 0)
+    assert checks.awaited(tap_id) == request and checks.awaited(b"another order") is None
+    assert checks.poll(None, timeout_us - 1, 0) is None
+    assert checks.state(request.card, request.record_hash, timeout_us - 1) is OnlineCheckState.WAITING
+    assert [checks.poll(None, timeout_us, 0), checks.poll(None, timeout_us, 0)] == [OnlineCheckState.UNANSWERED, None]
+    assert checks.state(request.card, request.record_hash, timeout_us) is OnlineCheckState.UNANSWERED
+    assert checks.is_unresponsive(0), "the next guest need not wait ten seconds to hear the same"
+    assert checks.state(request.card, request.record_hash, timeout_us, acknowledged=1) is OnlineCheckState.UNKNOWN_THERE
+    assert not checks.is_unresponsive(1)
+    found = check_response(chip, allowed_minor=1)
+    assert [checks.poll(found, timeout_us, 1), checks.poll(found, timeout_us, 1)] == [OnlineCheckState.ANSWERED, None]

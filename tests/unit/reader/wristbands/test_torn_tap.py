@@ -1,8 +1,7 @@
-"""A wristband pulled away from two bars, one after the other, in the middle of their writes over one record.
+"""Two consecutive torn writes to the same slot, at different readers.
 
-The idle slot may then hold the beginning of one record and the end of another: with a reader's key id from both, and
-the parent that both have, it looks like the next record of a writer whom nobody knows. Found by a seed of the
-simulated shell.
+The slot may then mix two records. With a mixed key id and their common parent, it resembles the next record of an
+unknown writer.
 """
 
 from __future__ import annotations
@@ -12,56 +11,35 @@ import pytest
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband
-from tests.counter import Chip, Counter, World, greens
+from tests.counter import greens
 
 FIRST_TEARS = (34, 42, 60, 98)
-"""Bytes of the first bar's write: in its record, behind it, in its seal."""
+"""Tear offsets of the first write: inside the record, at its end, and inside the signature."""
 SECOND_TEARS = range(2 * SIGNED_RECORD_BYTES - 8)
-"""Of the second bar's, those of the erasing before it included. Not the last of all: a seal may end in zeros, and is
-whole over zeros without them."""
-
-
-def require_in_order(bar: Counter, chip: Chip, kind: type[BlankWristband | ValidWristband], torn_after: int) -> None:
-    view = bar.presented(chip).view
-    assert isinstance(view, kind), f"torn after {torn_after} bytes, an honest wristband ends as {view}"
+"""Tear offsets of the second erase and write. The last bytes are omitted: a signature may end in zeros."""
 
 
 @pytest.mark.parametrize("before", FIRST_TEARS)
+@pytest.mark.parametrize(
+    ("operation", "initial", "kind", "final"),
+    [(Operation.SALE, 2000, ValidWristband, 1500), (Operation.TOP_UP, 0, BlankWristband, 500)],
+)
 @pytest.mark.full
-def test_wristband_torn_at_two_bars_is_served_at_the_next(before: int) -> None:
-    world = World()
-    one, other, third = (world.counter(name) for name in ("bar A", "bar B", "bar C"))
+def test_wristband_torn_at_two_readers_works_at_a_third(world, before, operation, initial, kind, final):
+    first, second, third = (world.counter(name) for name in ("bar A", "bar B", "bar C"))
     for torn_after in SECOND_TEARS:
-        chip = world.chip(2000)
-        for bar, amount, count in ((one, 300, before), (other, 400, torn_after)):
-            bar.sale(amount)
+        chip = world.chip(initial)
+        for bar, amount, count in ((first, 300, before), (second, 400, torn_after)):
+            bar.ring(operation, amount)
             assert not greens(bar.hold(chip, torn_after=count))
             bar.cancel()
-        require_in_order(third, chip, ValidWristband, torn_after)
-        third.sale(500)
+        assert isinstance(third.presented(chip).view, kind), f"torn after {torn_after} bytes"
+        third.ring(operation, 500)
         [green] = greens(third.hold(chip))
-        assert green.balance_minor == 1500
+        assert green.balance_minor == final
 
 
-@pytest.mark.parametrize("before", FIRST_TEARS)
-@pytest.mark.full
-def test_new_wristband_torn_at_two_tills_is_filled_at_the_next(before: int) -> None:
-    world = World()
-    one, other, third = (world.counter(name) for name in ("till A", "till B", "till C"))
-    for torn_after in SECOND_TEARS:
-        chip = world.chip(0)
-        for till, amount, count in ((one, 300, before), (other, 400, torn_after)):
-            till.ring(Operation.TOP_UP, amount)
-            assert not greens(till.hold(chip, torn_after=count))
-            till.cancel()
-        require_in_order(third, chip, BlankWristband, torn_after)
-        third.ring(Operation.TOP_UP, 500)
-        [green] = greens(third.hold(chip))
-        assert green.balance_minor == 500
-
-
-def test_tap_that_was_torn_is_finished_at_its_own_bar_over_what_another_tear_left() -> None:
-    world = World()
+def test_torn_tap_completes_over_the_remains_of_an_earlier_tear(world):
     one, other = world.counter("bar A"), world.counter("bar B")
     for torn_after in SECOND_TEARS:
         chip = world.chip(2000)
@@ -74,8 +52,7 @@ def test_tap_that_was_torn_is_finished_at_its_own_bar_over_what_another_tear_lef
         assert green.balance_minor == 1600
 
 
-def test_only_after_a_tear_is_a_slot_erased_first() -> None:
-    world = World()
+def test_only_after_a_tear_is_a_slot_erased_first(world):
     bar, chip = world.counter("bar A"), world.chip(2000)
     for _ in range(4):
         bar.sale(100)
