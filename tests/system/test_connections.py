@@ -27,7 +27,7 @@ from tests.factory import Venue
 from tests.hostile.scene import RawLink
 from tests.programs import PATIENCE_S, Program
 from tests.released import RELEASES, unpack
-from tests.system.commands import NODE
+from tests.system.commands import TAPMESH
 from tests.system.deployment import HOST
 from tests.system.processes import Enrolled, own_venue, status, until_linked
 
@@ -191,7 +191,7 @@ async def test_probe_recognises_other_programs(bars):
 def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, tmp_path, release):
     bar, old = bars
     options = ("--dir", old.directory, "--zone", "north", "--json", "--interface", HOST, "--no-mdns")
-    with Program(NODE, "run", *options, tree=unpack(release, tmp_path / "release")) as peer:
+    with Program(TAPMESH, "node", "run", *options, tree=unpack(release, tmp_path / "release")) as peer:
         port = peer.until("ready")["port"]
         assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is ProbeVerdict.OK
         with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:

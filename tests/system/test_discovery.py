@@ -169,7 +169,7 @@ async def test_name_that_changes_while_it_is_looked_up_is_looked_up_again(monkey
         both.wait()
         return service_info(BAR_B)
 
-    monkeypatch.setattr(mesh.shell.net.discovery, "_request", request)
+    monkeypatch.setattr(mesh.shell.net.discovery, "request_service", request)
     heard = _BrowserState(())
     send, notices = trio.open_memory_channel[DiscoveryEvent](0)
     with trio.fail_after(DEADLINE_S), closing(Zeroconf(interfaces=LOOPBACK)) as zeroconf:

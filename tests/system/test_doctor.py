@@ -116,8 +116,8 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
     ("harm", "check", "message"),
     [
         (lambda bar: (bar / "log.key").chmod(0o644), "identity", "chmod 600"),
-        (lambda bar: shutil.copy(bar / "link.key", bar / "log.key"), "identity", "are not the ones"),
-        (lambda bar: (bar / "root.pem").write_text("rubbish"), "identity", "does not hold a certificate"),
+        (lambda bar: shutil.copy(bar / "link.key", bar / "log.key"), "identity", "do not match its certificate"),
+        (lambda bar: (bar / "root.pem").write_text("rubbish"), "identity", "is not a valid certificate"),
         (lambda bar: bar.chmod(0o777), "permissions", "chmod 700"),
         (lambda bar: (bar / "device.toml").write_text('zoen = "north"'), "settings", "did you mean 'zone'?"),
         (lambda bar: (bar / "device.toml").write_text('zone = "nroth"'), "settings", "not in the venue configuration"),
@@ -155,7 +155,7 @@ def test_device_whose_own_sales_are_gone_must_not_sell(bar: Path) -> None:
     (bar / "own.db").unlink()
     code, checks, _ = _doctor(bar, "--no-network", *_emulated())
     assert code == 4
-    assert "own.db is gone" in checks["own.db"]["found"]
+    assert "own.db is missing" in checks["own.db"]["found"]
 
 
 def test_reader_without_its_nfc_device_is_not_ready(bar: Path) -> None:
@@ -199,7 +199,7 @@ def test_machine_without_a_usable_address_is_told_so(bar: Path, monkeypatch: pyt
     (bar / "device.toml").write_text('zone = "north"\n', encoding="utf-8")
     monkeypatch.setattr(network, "survey_network", lambda *around: NetworkSurvey(True, (), {}))
     for address, outcome, message in (
-        (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Severity.BAD, "no network to find other devices on"),
+        (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Severity.BAD, "no network available for discovery"),
         (OwnAddress(2, IPv6Address("fe80::1%2"), 64), Severity.REMARK, "no IPv4 address"),
     ):
         monkeypatch.setattr(network, "own_addresses", lambda wanted, address=address: (address,))

@@ -249,7 +249,7 @@ def test_export_is_checked_by_the_venues_certificate_alone(shared: World) -> Non
     file = shared.directory / "night.zip"
     shared.does("export", file, "--dir", shared.settlement)
     said = shared.does("check", file, "--root", shared.settlement / "root.pem")
-    assert f"{shared.sold} of {shared.sold} sales have the API's answer" in said
+    assert f"{shared.sold} of {shared.sold} sales have an API response" in said
     secret = shared.key.read_text().split()[1].encode()
     assert secret not in file.read_bytes()
 

@@ -99,7 +99,7 @@ def test_code_sheet_is_private_self_contained_and_complete(event: Path, tmp_path
     assert "b" in drawn and "<b>sons" in text, "a venue's name is text, never markup"
     again = run(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event, "--page", page)
     assert again.returncode == 2
-    assert "is there already" in again.stderr
+    assert "already exists" in again.stderr
 
 
 @pytest.mark.full
@@ -139,7 +139,7 @@ def test_office_does_not_store_codes(event: Path) -> None:
     [
         (b"name,roles\nBar A,reader\nBar A,reader\n", "could be confused"),
         (b"name;roles;zone\nBar A;raeder;north\n", "did you mean 'reader'?"),
-        (b"\xef\xbb\xbfname,roles,zone\nBar A,reader,weast\n", "not in the venue document"),
+        (b"\xef\xbb\xbfname,roles,zone\nBar A,reader,weast\n", "not in the venue configuration"),
         (b"name,roles\nCaf\xe9,reader\n", "UTF-8"),
     ],
 )
@@ -238,7 +238,7 @@ async def test_office_interrupted_between_certificate_and_answer_answers_the_sam
         with lock_directory(office.venue / "manager"), pytest.raises(JoinRefused, match="in use"):
             await office.join(code, tmp_path / "bar-a")
         assert set(office.certificates()) == {"manager", "Bar A"}
-        with pytest.raises(JoinRefused, match="was used already"):
+        with pytest.raises(JoinRefused, match="was already used"):
             await office.join(code, tmp_path / "another")
         await office.join(code, tmp_path / "bar-a")
         assert len(office.certificates()) == 2
@@ -301,7 +301,7 @@ async def test_code_typed_into_the_wrong_device_is_still_good(tmp_path: Path) ->
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         of_a, of_b = office.invite("Bar A", "Bar B")
         await office.join(of_a, tmp_path / "bar-a")
-        with pytest.raises(DeviceMismatch, match="still good"):
+        with pytest.raises(DeviceMismatch, match="still valid"):
             await office.join(of_b, tmp_path / "bar-a")
         await office.join(of_b, tmp_path / "bar-b")
         assert len(office.certificates()) == 3

@@ -121,7 +121,7 @@ def test_device_of_another_venue_is_refused_and_gets_nothing(tmp_path: Path) -> 
         port = a.until("ready")["port"]
         with stranger.node("--peer", f"127.0.0.1:{port}") as s:
             until_note(a, "refused")
-            text = until_note(s, "not of this venue")
+            text = until_note(s, "not issued by this venue")
             assert "refused" in text
             assert status(s)["entries"] == 0
         assert status(a)["links"] == []
@@ -145,7 +145,7 @@ def test_port_that_is_taken_is_named(tmp_path: Path) -> None:
         taken = f"127.0.0.1:{first.until('ready')['port']}"
         second = run(NODE, "run", "--dir", bar_b.directory, "--zone", "north", "--listen", taken)
     assert second.returncode == 2
-    assert f"{taken} is taken by another program" in second.stderr
+    assert f"{taken} is in use by another program" in second.stderr
 
 
 def test_ambiguous_zone_requires_the_option(tmp_path: Path) -> None:

@@ -78,4 +78,4 @@ def test_directory_without_a_store_is_not_mistaken_for_an_empty_one(tmp_path: Pa
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     done = run(LOG, "ls", "--dir", bar.directory)
     assert done.returncode == 2
-    assert "holds no store" in done.stderr
+    assert "no store found" in done.stderr

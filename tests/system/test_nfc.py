@@ -213,7 +213,7 @@ def test_wristband_and_reader_are_bound_to_this_machine_only(tmp_path: Path, por
 def test_a_second_wristband_at_one_port_is_refused_with_its_reason(tmp_path: Path, port: int) -> None:
     with wristband(tmp_path / "band", port):
         refused = run(WRISTBAND, "run", "--port", str(port), "--image", tmp_path / "other")
-        assert refused.returncode == 2 and f"port {port} of this machine is taken" in refused.stderr
+        assert refused.returncode == 2 and f"port {port} is in use" in refused.stderr
 
 
 @pytest.mark.parametrize("path", ["udp:192.0.2.1:54321", "udp:0.0.0.0:54321", "udp:127.0.0.1:0", "udp:127.0.0.1:x"])
@@ -231,7 +231,7 @@ def test_a_clone_is_the_same_chip_and_a_rollback_shows_an_earlier_seq(tmp_path: 
     shown = json.loads(run(WRISTBAND, "show", band, "--json").stdout)
     assert (shown["serial"], shown["slots"]) == ("0102030405060708", [None, None])
     refused = run(WRISTBAND, "rollback", band, "--to", "7")
-    assert refused.returncode == 2 and "never showed seq 7; it can go back to 0" in refused.stderr
+    assert refused.returncode == 2 and "never had seq 7; it can be rolled back to 0" in refused.stderr
     assert run(WRISTBAND, "new", band).returncode == 2
 
 

@@ -282,7 +282,7 @@ def test_manual_runs_from_setup_to_closing(
     assert "CANNOT BE KNOWN" in printed
     assert "2 taps of 1 cards" in printed
     assert "the books balance" in printed
-    assert "every signature, role and link holds" in printed
+    assert "every signature, role and link is valid" in printed
 
 
 def test_manual_covers_every_machine_and_no_block_is_skipped() -> None:

@@ -374,4 +374,4 @@ def test_terminal_view_shows_the_same_states_and_restores_the_screen(device: Pat
 
 def test_view_without_a_terminal_says_what_it_needs(device: Path) -> None:
     refused = run(READER, "run", "--dir", device, "--device", "udp:127.0.0.1:1", "--view", *NETWORK_OPTIONS)
-    assert refused.returncode == 2 and "--view fills the terminal" in refused.stderr
+    assert refused.returncode == 2 and "--view requires a terminal" in refused.stderr

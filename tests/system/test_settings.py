@@ -96,14 +96,14 @@ def test_settings_are_shown_with_their_source(device: Path, tmp_path: Path) -> N
     ("text", "message"),
     [
         ('zoen = "north"\n', "did you mean 'zone'?"),
-        ("zone = 5\n", "'zone' must be a text in quotes"),
+        ("zone = 5\n", "'zone' must be a quoted string"),
         ('mdns = "no"\n', "'mdns' must be true or false"),
         ('peer = "192.0.2.7:7400"\n', "'peer' must be a list of addresses"),
         ('peer = ["192.0.2.7"]\n', "'peer' must be a list of addresses"),
-        ('listen = "7400"\n', "'listen' must be an address"),
-        ("upstream = [5]\n", "'upstream' must be a text in quotes, or a list"),
-        ("zone = north\n", "is not TOML"),
-        ('colour = "blue"\n', "there are zone, listen"),
+        ('listen = "7400"\n', "'listen' must be a quoted address"),
+        ("upstream = [5]\n", "'upstream' must be a quoted string or a list"),
+        ("zone = north\n", "is not valid TOML"),
+        ('colour = "blue"\n', "valid settings: zone, listen"),
     ],
 )
 @pytest.mark.full

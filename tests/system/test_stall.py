@@ -173,7 +173,7 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with Program(STALL, *first, "--screen", "0") as register:
         register.until("screen")
         again = run(STALL, "open", directory, "--json")
-        assert again.returncode == 2 and "is open already" in again.stderr and "screen.html" in again.stderr
+        assert again.returncode == 2 and "is already open" in again.stderr and "screen.html" in again.stderr
         stop([register])
     return directory
 
@@ -182,14 +182,14 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
     ("arguments", "message"),
     [
         (("open", "new"), "To create one, give its name"),
-        (("open", "new", "--name", " "), "cannot be the stall's name"),
-        (("open", "new", "--name", "x" * 65), "cannot be the stall's name"),
+        (("open", "new", "--name", " "), "invalid stall name"),
+        (("open", "new", "--name", "x" * 65), "invalid stall name"),
         (("open", "new", "--name", "Marie", "--currency", "ERU"), "Did you mean EUR?"),
         (("open", "new", "--name", "Marie", "--prices", "wrong.csv"), "line 2: 'dear' is not an amount of EUR"),
         (("open", "new", "--name", "Marie", "--prices", "none.csv"), "the price list cannot be read"),
-        (("open", "else", "--name", "Marie"), "it is not a stall"),
+        (("open", "else", "--name", "Marie"), "is not a stall"),
         (("open", "no/where", "--name", "Marie"), "No such file or directory"),
-        (("open", "stall", "--name", "Ben"), "is called 'Marie', and keeps that name"),
+        (("open", "stall", "--name", "Ben"), "is called 'Marie' and cannot be renamed"),
         (("open", "stall", "--currency", "CHF"), "sells in EUR"),
         (("prices", "wrong.csv", "stall"), "line 2: 'dear' is not an amount of EUR"),
         (("prices", "prices.csv", "new"), "there is no stall in"),
