@@ -37,7 +37,7 @@ def test_documented_commands_succeed(tmp_path: Path) -> None:
                 )
                 assert running.stdout is not None
                 for line in running.stdout:
-                    if "all is declared, up to receipt 2" in line:
+                    if "all sales are declared, up to receipt 2" in line:
                         break
                 continue
             if block["how"] == "stopped":
@@ -65,4 +65,4 @@ def test_prices_that_france_would_refuse_are_not_published(tmp_path: Path) -> No
     assert "2 products" in run(*publish).stdout
     assert not run(VENUE, "edit", "--venue", venue, "--fiscal", "fr").returncode
     refused = run(*publish)
-    assert refused.returncode == 2 and "line 2: France has no VAT of 19 %" in unwrap(refused.stderr)
+    assert refused.returncode == 2 and "line 2: France has no VAT rate of 19 %" in unwrap(refused.stderr)

@@ -184,7 +184,7 @@ def test_missing_store_and_non_database_file_are_reported(tmp_path: Path) -> Non
     (tmp_path / "empty").mkdir()
     code, lines, message = _verify(tmp_path / "empty", root)
     assert (code, lines) == (2, [])
-    assert "holds no store" in message
+    assert "no store found" in message
     (tmp_path / "text.db").write_bytes(b"this is no database" * 1000)
     code, (first, _totals), _ = _verify(tmp_path / "text.db", root)
     assert code == 4

@@ -88,7 +88,7 @@ def test_replicated_logs_are_recovered_and_lost_sales_are_reported(
     again = tmp_path / "bar-B-again"
     refused = run(VENUE, "enrol", "bar B", "--role", "reader", "--venue", night.event, "--device", tmp_path / "early")
     assert refused.returncode == 2
-    assert "'tapmesh venue retire' frees its name" in unwrap(refused.stderr)
+    assert "free its name with 'tapmesh venue retire'" in unwrap(refused.stderr)
     assert "Retired: 'bar B'" in run_ok(VENUE, "retire", "bar B", "--venue", night.event)
     enrol(night.event, "bar B", "reader", directory=again)
     assert load_identity(again).certificate.serial != night.b.device.certificate.serial
@@ -121,7 +121,7 @@ def test_replicated_logs_are_recovered_and_lost_sales_are_reported(
     at_a: Line = json.loads(run_ok(DEVICE, "history", "--dir", night.a.directory, "--of", "BAR B", "--json"))
     assert (at_a["shown"], at_a["together"], at_a["held"]) == (report["shown"], report["together"], report["held"])
     nobody = run(DEVICE, "history", "--dir", again, "--of", "bar Q")
-    assert (nobody.returncode, "no other device called 'bar Q'" in nobody.stderr) == (2, True)
+    assert (nobody.returncode, "no other device named 'bar Q'" in nobody.stderr) == (2, True)
     text = history()
     assert "2 x sale (1350 minor units)" in text
     assert "spent 800 minor units, read by 'bar A'" in text

@@ -37,7 +37,7 @@ def test_node_without_any_network_interface_runs_and_says_so(
     options = ["run", "--dir", str(bar.directory), "--zone", "north", "--json"]
     with Program("tests.system.inside:enter", unshare, "--net", "--", NODE, *options) as program:
         assert program.until("ready")["entries"] == 3
-        assert "sales go on" in until_note(program, "no network")
+        assert "sales continue" in until_note(program, "no network")
         assert status(program)["links"] == []
         stop([program])
 
@@ -105,7 +105,7 @@ def test_damaged_store_is_named_and_left_as_it_is(tmp_path: Path, file: str) -> 
     done = run(NODE, "run", "--dir", bar.directory, "--zone", "north")
     assert done.returncode == 4
     assert file in done.stderr
-    assert "left as it is" in unwrap(done.stderr) or "left as it was" in done.stderr
+    assert "was not modified" in unwrap(done.stderr) or "left as it was" in done.stderr
     assert (bar.directory / file).read_bytes() == damaged
 
 

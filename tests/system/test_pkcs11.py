@@ -259,7 +259,7 @@ def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: T
     reader.type("sale 6.50")
     assert reader.wait() == 2, "the operator is told, and the program ends"
     output = unwrap(reader.stderr.read())
-    assert f"token '{LABEL}'" in output and "Nothing was signed" in output and "start the program again" in output
+    assert f"token '{LABEL}'" in output and "Nothing was signed" in output and "restart the program" in output
     band.kill()
     assert bar.band.read_bytes() == before
 
@@ -279,7 +279,7 @@ def test_device_without_its_token_does_not_start(bar: TokenReader) -> None:
 def test_wrong_pin_is_reported_without_being_printed(bar: TokenReader) -> None:
     bar.hsm.set_pin("555555")
     refused = bar.show()
-    assert refused.returncode == 2 and "refuses the PIN" in unwrap(refused.stderr)
+    assert refused.returncode == 2 and "rejected the PIN" in unwrap(refused.stderr)
     assert "555555" not in refused.stderr + refused.stdout
     bar.hsm.set_pin(PIN)
     assert bar.show().returncode == 0
@@ -309,14 +309,14 @@ def test_deleted_key_is_reported(bar: TokenReader) -> None:
     deleted = bar.python(DELETE_KEY)
     assert deleted.returncode == 0, deleted.stderr
     refused = bar.show()
-    assert refused.returncode == 2 and "holds 0 Ed25519 private keys" in unwrap(refused.stderr)
+    assert refused.returncode == 2 and "contains 0 Ed25519 private keys" in unwrap(refused.stderr)
 
 
 def test_key_of_another_device_in_the_same_token_is_not_taken_for_ours(bar: TokenReader, tmp_path: Path) -> None:
     run_ok(DEVICE, "request", "--dir", tmp_path / "other", "--name", "Bar B", "--signer", bar.hsm.uri)
     (tmp_path / "other" / "log.pkcs11").replace(bar.directory / "log.pkcs11")
     refused = bar.show()
-    assert refused.returncode == 2 and "not the ones its certificate binds" in unwrap(refused.stderr)
+    assert refused.returncode == 2 and "do not match its certificate" in unwrap(refused.stderr)
 
 
 @pytest.mark.parametrize("left", ["CKM_EDDSA", "CKM_EC_EDWARDS_KEY_PAIR_GEN"])
@@ -324,13 +324,17 @@ def test_token_without_ed25519_is_refused_before_anything_is_made(hsm: Hsm, tmp_
     """SoftHSM is configured without one of the two required mechanisms."""
     hsm.configure(f"slots.mechanisms = CKM_RSA_PKCS,{left}")
     refused = run(DEVICE, "request", "--dir", tmp_path / "bar", "--name", "Bar", "--signer", hsm.uri)
-    assert refused.returncode == 2 and "cannot make Ed25519" in refused.stderr
+    assert refused.returncode == 2 and "does not support Ed25519" in refused.stderr
     assert not (tmp_path / "bar").exists()
 
 
 @pytest.mark.parametrize(
     ("addition", "complaint"),
-    [(";id=%01", "a device makes a new one"), (";token=bar-b", "says token twice"), ("&pin-value=493817", "pin-value")],
+    [
+        (";id=%01", "must not specify an id"),
+        (";token=bar-b", "duplicate URI attribute token"),
+        ("&pin-value=493817", "pin-value"),
+    ],
 )
 def test_invalid_key_uri_is_refused_before_anything_is_created(
     hsm: Hsm, tmp_path: Path, addition: str, complaint: str
@@ -358,6 +362,6 @@ def test_device_that_joins_by_code_makes_its_key_in_the_token(tmp_path: Path, hs
     assert not (device / "log.key").exists()
     assert "Bar A" in run_ok(DEVICE, "show", "--dir", device)
     assert refused.returncode != 0
-    assert "a key does not move into a token" in refused.stderr.replace("\n", " ")
+    assert "cannot be moved into a token" in refused.stderr.replace("\n", " ")
     hsm.remove_token()
     assert run(DEVICE, "show", "--dir", device).returncode != 0
