@@ -88,9 +88,7 @@ def require_stall(directory: Path) -> None:
 async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow]) -> None:
     """Create a stall atomically. Without `prices`, staff enter amounts manually."""
     if (problem := check_device_name(name)) is not None:
-        raise StallNotCreated(
-            f"invalid stall name {name!r}: {problem.replace('a device', 'a stall')}. Nothing was created"
-        )
+        raise StallNotCreated(f"invalid stall name {name!r}: {problem}. Nothing was created")
     with _staging_directory(directory) as staging:
         register, office = staging / "stall", staging / "stall" / OFFICE
         request = make_device(register, name)

@@ -179,7 +179,7 @@ def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch):
 def test_reports_and_receipts_are_translated_and_keep_their_columns(language):
     translate = language().translate
     register, day = worked_example()
-    register.says(TillAction.CLOSE, 8250, closing=day.closing)
+    register.record_action(TillAction.CLOSE, 8250, closing=day.closing)
     add_entry(day, register.entries[-1])
     english, report = list(report_lines(day, HEADING, EUR)), "\n".join(report_lines(day, HEADING, EUR, translate))
     names = {"Main", "stage", "Forest", "bar", "To", "the", "safe"}
