@@ -38,7 +38,7 @@ from mesh.views.monitoring.lost_devices import (
 def history_command(directory: Path, name: str | None, as_json: bool) -> None:
     """Show the recoverable history of a device that lost its disk.
 
-    'Held' entries were recovered from peers. 'Shown by wristbands' lists lost taps reconstructed from wristband
+    'Recovered' entries came from peers. 'Shown by wristbands' lists lost taps reconstructed from wristband
     records. 'Missing' entries are known to have existed. Read-only; safe while the device is running.
 
     \b
@@ -67,20 +67,20 @@ def history_lines(history: LostDeviceHistory) -> list[str]:
         revoked = ", REVOKED" if device.serial in recovery.revoked else ""
         lines.append(f"{device.name!r}, fingerprint {device.fingerprint}{revoked}")
         lines += [f"  {_log_line(log, money)}" for log in recovery.logs if log.serial == device.serial]
-    lines.append(f"Held, nothing of it is lost: {_sums_text(recovery.held, money)}")
+    lines.append(f"Recovered: {_sums_text(recovery.held, money)}")
     if recovery.not_counted:
-        lines.append(f"  of that not counted against wristbands: {_sums_text(recovery.not_counted, money)}")
+        lines.append(f"  of which not charged to wristbands: {_sums_text(recovery.not_counted, money)}")
     lines += _gap_lines("Shown by wristbands only", recovery.shown, history)
-    lines += _gap_lines("Shown by wristbands, several taps together, the last of them its", recovery.together, history)
-    lines += _gap_lines("Given up by the device itself, to be credited and not missed", recovery.given_up, history)
-    lines += _gap_lines("By nobody known, perhaps its, before a record of another", recovery.perhaps, history)
+    lines += _gap_lines("Shown by wristbands as sums of taps that end at this device", recovery.together, history)
+    lines += _gap_lines("Aborted by the device, to be credited to the guest", recovery.given_up, history)
+    lines += _gap_lines("Written by an unknown device, possibly this one", recovery.perhaps, history)
     if recovery.hearsay:
-        lines.append(f"Said to be its, without a seal that proves it: {_unproven_text(recovery.hearsay, money)}")
+        lines.append(f"Attributed to it without a valid signature: {_unproven_text(recovery.hearsay, money)}")
     return lines + _unknown_lines(recovery, money)
 
 
 def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
-    lane = "of a lane nobody knows" if log.lane is None else log.lane.name.lower()
+    lane = "(lane unknown)" if log.lane is None else log.lane.name.lower()
     text = f"log {log.log_id.hex()} {lane}: {log.entries} of {log.known_entries} known entries"
     if log.first_time_ms is not None and log.last_time_ms is not None:
         first, last = (format_time(ms, "%Y-%m-%d %H:%M UTC") for ms in (log.first_time_ms, log.last_time_ms))

@@ -43,7 +43,7 @@ LABELS: Final = {
     Measure.PAINTED: "screen painted",
     Measure.DISK: "disk",
     Measure.STORE: "another write of this reader",
-    Measure.VIEWS: "others' entries being taken in",
+    Measure.VIEWS: "processing peers' entries",
     Measure.LOOP: "program busy with something else",
     Measure.COLLECTOR: "garbage collection",
 }

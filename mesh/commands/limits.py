@@ -103,12 +103,12 @@ def limit_lines(config: VenueConfig) -> list[str]:
 
     money, window = config.currency.format, format_length(limits.velocity_window_s)
     return [
-        "A wristband that nobody hears of",
+        "A wristband that stays offline",
         marked(f"  spends at most {money(limits.ceiling_minor)}", configured.offline_ceiling_minor),
         marked(f"  makes at most {limits.taps_max} taps", configured.offline_taps_max),
         marked(f"  and at most {limits.velocity_taps_max} within {window}", configured.velocity_taps_max),
         marked(
-            f"  in the period it was last heard of and {limits.periods} more; this is period {limits.period}",
+            f"  in the period of its last renewal and {limits.periods} more; this is period {limits.period}",
             configured.allowance_periods,
         ),
         "A till",
@@ -116,7 +116,9 @@ def limit_lines(config: VenueConfig) -> list[str]:
         marked(f"  and {money(caps.till_top_ups_minor)} in a period", configured.till_top_ups_cap_minor),
         marked(f"  pays out at most {money(caps.payout_minor)} in one tap", configured.payout_cap_minor),
         marked(f"  and {money(caps.till_payouts_minor)} in a period", configured.till_payouts_cap_minor),
-        marked(f"The venue bears at most {money(caps.copy_minor)} of what a copy bought", configured.copy_cap_minor),
+        marked(
+            f"The venue reimburses at most {money(caps.copy_minor)} of a clone's purchases", configured.copy_cap_minor
+        ),
         *chip_limit_lines(config),
     ]
 
