@@ -13,7 +13,7 @@ FRENCH_RATES: Final = frozenset({2000, 1000, 550, 210})
 """VAT rates of mainland France, in hundredths of a percent."""
 
 
-def french_mistakes(prices: Sequence[PriceRow]) -> Iterator[tuple[str, str]]:
+def validate_french_prices(prices: Sequence[PriceRow]) -> Iterator[tuple[str, str]]:
     """Yield (product name, error message) pairs. An empty name refers to the whole list."""
     deposits = {product.deposit.casefold() for product in prices if product.deposit}
     for product in prices:

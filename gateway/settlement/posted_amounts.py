@@ -49,7 +49,7 @@ class PostedAmount(NamedTuple):
     """The current posting of one tap, and the position of its entry."""
 
     id: bytes
-    """The same in all revisions: see :func:`posting_id`."""
+    """Stable across revisions: see :func:`posting_id`."""
     revision: int
     wristband: bytes
     operation: int

@@ -108,7 +108,7 @@ def _decode_if_valid(body: bytes) -> list[Catalogue]:
 
 
 def cashier_names(ledger: VenueLedger) -> dict[int, str]:
-    """Return names by cashier number from all published staff lists. Numbers are never reused."""
+    """Return names by cashier number from all published staff lists."""
     names: dict[int, str] = {}
     for certificate, entry in ledger.entries_of(Lane.CONTROL, Kind.STAFF):
         if Role.MANAGER in certificate.roles:

@@ -34,8 +34,8 @@ class Pickup:
     logs: tuple[tuple[bytes, int], ...]
 
 
-def encode_pickup(pickup: Pickup) -> bytes:
-    return encode([pickup.phone, [[log_id, seq] for log_id, seq in sorted(pickup.logs)]])
+def encode_pickup(load: Pickup) -> bytes:
+    return encode([load.phone, [[log_id, seq] for log_id, seq in sorted(load.logs)]])
 
 
 def decode_pickup(body: bytes) -> Pickup:

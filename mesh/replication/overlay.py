@@ -102,7 +102,7 @@ class Overlay:
     _replacement: str | None = None
     """The candidate being dialled for a rotation."""
     _isolated_at: float = math.inf
-    """When a device without links starts to dial gateways."""
+    """The time at which a device without links starts to dial gateways."""
 
     def __post_init__(self) -> None:
         self.zone = plain_zone(self.zone)

@@ -28,7 +28,7 @@ import usb1
 from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
-FAST_BAUD_RATES: Final = (921_600, 460_800, 230_400)
+LEFT_AT_BAUD: Final = (921_600, 460_800, 230_400)
 """Baud rates at which nfcpy may have left a PN532, most likely first."""
 ABORT_WAIT_S: Final = 0.01
 """Time for the board to abort a command left over from a killed process."""
@@ -133,7 +133,7 @@ def open_exclusive_tty(port: str) -> Any:
 def _reset_baud_rate(transport: Any) -> bool:
     """Reset a PN532 to :data:`FIRST_BAUD`. Return True if it responded at one of the other rates."""
     board = nfc.clf.pn532.Chipset(transport, logging.getLogger("nfc.clf.pn532"))
-    for baudrate in FAST_BAUD_RATES:
+    for baudrate in LEFT_AT_BAUD:
         transport.baudrate = baudrate
         with suppress(*DRIVER_ERRORS):
             board.send_ack()

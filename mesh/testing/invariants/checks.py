@@ -377,7 +377,7 @@ def _check_wristbands_readable(world: World) -> Iterator[str]:
             if wristband_id_of(band) not in world.truth.cloned_wristbands and not isinstance(
                 view, ValidWristband | BlankWristband
             ):
-                yield f"{band.name} is unreadable: {type(view).__name__.lower()}"
+                yield f"{band.name} is unreadable: {type(view).__name__}"
 
 
 def _check_offline_limits(world: World) -> Iterator[str]:

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.fiscal.client import BadApiAddress, parse_api_address
 from gateway.fiscal.company import EXAMPLE, BadCompany, read_company
-from gateway.fiscal.prices import french_mistakes
+from gateway.fiscal.prices import validate_french_prices
 from gateway.fiscal.settings import BadFiscalSetting, Settings, read_settings
 from mesh.core.currency import Currency
 from mesh.spreadsheets.prices import BadPrices, read_prices
@@ -16,7 +16,7 @@ GOOD = "product,price,vat,deposit\nBeer,6.50,20,1.00\nFries,4.35,10,\nBar,0,20,\
 
 
 def test_valid_french_price_list_is_accepted():
-    assert len(read_prices(GOOD.encode(), EURO, french_mistakes)) == 4
+    assert len(read_prices(GOOD.encode(), EURO, validate_french_prices)) == 4
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_invalid_price_list_is_rejected_with_its_line(before, after, message):
     data = GOOD.replace(before, after).encode()
     assert read_prices(data, EURO), "the list is valid outside France"
     with pytest.raises(BadPrices, match=message):
-        read_prices(data, EURO, french_mistakes)
+        read_prices(data, EURO, validate_french_prices)
 
 
 def test_example_company_is_valid():
