@@ -2,6 +2,6 @@
 
 Start with `kinds`, `entry` and `chain` for logs, and with `certificate` and `revocation` for identity.
 
-Some error texts are data. The ledger stores those about CBOR, revocations, fork proofs (with their entries) and online
-check requests as quarantine reasons.
+Some error texts are data. The ledger stores those about CBOR, revocations, fork proofs (with their entries and
+certificates) and online check requests as quarantine reasons.
 """

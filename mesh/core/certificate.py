@@ -185,18 +185,18 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
     except _LIBRARY_ERRORS as error:
         raise BadCertificate(f"the venue's authority signed a certificate that cannot be read: {error}") from error
     if not issued_here:
-        raise ForeignVenue("the certificate's issuer is not this venue's root")
+        raise ForeignVenue("the certificate names another issuer than this venue's root")
     if version is not x509.Version.v3:
-        raise BadCertificate("a device certificate must be X.509 version 3")
+        raise BadCertificate("a device certificate is X.509 version 3")
     if serial <= 0 or serial.bit_length() > SERIAL_BITS_MAX:
-        raise BadSerial(f"a serial number must be positive and have at most {SERIAL_BITS_MAX} bits")
+        raise BadSerial(f"a serial number is positive and has at most {SERIAL_BITS_MAX} bits")
     if not isinstance(key, Ed25519PublicKey):
         raise NotEd25519("the device's link key is not an Ed25519 key")
     _require_no_authority(extensions)
     link_key = key.public_bytes_raw()
     log_key, roles = decode_binding(_binding(extensions))
     if log_key == link_key:
-        raise BadBinding("link key and log key must not be the same key")
+        raise BadBinding("link key and log key are the same key; a device has two")
     return DeviceCertificate(der, serial, _device_name(subject), roles, link_key, log_key)
 
 
@@ -211,9 +211,9 @@ def decode_binding(data: bytes) -> tuple[bytes, frozenset[Role]]:
         case [int(version), bytes(log_key), list(names)] if len(log_key) == 32 and version is not True:
             pass
         case _:
-            raise BadBinding("the binding extension must be [1, log_key(32), [roles]]")
+            raise BadBinding("the binding of log key and roles is [1, log_key(32), [roles]]")
     if version != BINDING_VERSION:
-        raise BadBinding(f"unsupported binding extension version {version}")
+        raise BadBinding(f"version {version} of the binding of log key and roles is not known here")
     return log_key, _roles(names)
 
 
@@ -222,7 +222,7 @@ def _roles(names: list[Value]) -> frozenset[Role]:
         raise BadBinding(f"more than {CERTIFICATE_ROLES_MAX} roles")
     checked = [name for name in names if isinstance(name, str) and _ROLE_NAME.fullmatch(name)]
     if len(checked) != len(names) or checked != sorted(set(checked)):
-        raise BadBinding("roles must be distinct lower-case names, in sorted order")
+        raise BadBinding("roles are lower-case names, sorted, each once")
     return frozenset(_ROLES[name] for name in checked if name in _ROLES)
 
 
@@ -248,7 +248,7 @@ def _require_signed_by(certificate: x509.Certificate, public_key: bytes) -> None
     except _LIBRARY_ERRORS as error:
         raise BadCertificate(f"the certificate's signature cannot be read: {error}") from error
     if algorithm != SignatureAlgorithmOID.ED25519:
-        raise NotEd25519("the certificate's signature algorithm is not Ed25519")
+        raise NotEd25519("the certificate's signature does not say Ed25519")
 
 
 def _require_no_authority(extensions: x509.Extensions) -> None:
@@ -256,11 +256,11 @@ def _require_no_authority(extensions: x509.Extensions) -> None:
         constraints = extensions.get_extension_for_class(x509.BasicConstraints).value
         usage = extensions.get_extension_for_class(x509.KeyUsage).value
     except x509.ExtensionNotFound as error:
-        raise IsAuthority("the certificate lacks basic constraints or key usage") from error
+        raise IsAuthority("the certificate does not say that it is no authority") from error
     if constraints.ca or usage.key_cert_sign or usage.crl_sign:
         raise IsAuthority("a device's certificate must not be able to issue certificates")
     if any(extension.critical and extension.oid not in _CRITICAL_EXTENSIONS for extension in extensions):
-        raise BadCertificate("the certificate has an unknown critical extension")
+        raise BadCertificate("the certificate has a critical extension that is not known here")
 
 
 def _binding(extensions: x509.Extensions) -> bytes:
@@ -269,17 +269,17 @@ def _binding(extensions: x509.Extensions) -> bytes:
     except x509.ExtensionNotFound as error:
         raise BadBinding("the certificate binds no log key: it was not issued for a device of this system") from error
     if not isinstance(value, x509.UnrecognizedExtension):
-        raise BadBinding("invalid binding extension")
+        raise BadBinding("the binding of log key and roles cannot be read")
     return value.value
 
 
 def _device_name(subject: x509.Name) -> str:
     attributes = list(subject)
     if len(attributes) != 1 or attributes[0].oid != NameOID.COMMON_NAME:
-        raise BadSubject("a device certificate's subject must be exactly one common name")
+        raise BadSubject("a device certificate's subject is exactly one common name")
     name = attributes[0].value
     if not isinstance(name, str):
-        raise BadSubject("a device's name must be text")
+        raise BadSubject("a device's name is text")
     problem = check_device_name(name)
     if problem is not None:
         raise BadSubject(problem)

@@ -111,7 +111,7 @@ def _number(number: int) -> int:
 
 def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
     if len(positions) > REVOCATION_CUT_LOGS_MAX:
-        raise BadStatement(f"a cutoff names at most {REVOCATION_CUT_LOGS_MAX} logs")
+        raise BadStatement(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs")
     cut: dict[bytes, Position] = {}
     for position in positions:
         match position:
@@ -120,11 +120,11 @@ def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
             ):
                 cut[log_id] = Position(seq, entry_id)
             case _:
-                raise BadStatement("a cutoff position is [log_id(16), seq, id(32)]")
+                raise BadStatement("a place of a cut is [log_id(16), seq, id(32)]")
         if not 0 <= cut[log_id].seq <= ENTRY_SEQ_MAX:
-            raise BadStatement("the seq of a cutoff is an unsigned 32-bit integer")
+            raise BadStatement("the seq of a cut is an unsigned 32-bit integer")
     if list(cut) != sorted(cut) or len(cut) != len(positions):
-        raise BadStatement("a cutoff names each log once, in order of their ids")
+        raise BadStatement("a cut names each log once, in order of their ids")
     return cut
 
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.chain import EntryBatch, split_batch, validate_batch
-from mesh.replication import node, session
+from mesh.replication import messages, node
 from mesh.replication.messages import Message, decode_message
 from mesh.views.settlement import acknowledgements
 
@@ -60,7 +60,7 @@ def shared_decoding() -> Iterator[None]:
     patches = [
         (node, "split_batch", cache.split),
         (node, "validate_batch", cache.check),
-        (session, "decode_message", _make_cached_decoder()),
+        (messages, "decode_message", _make_cached_decoder()),
         (acknowledgements, "decode_acknowledgement", lru_cache(CACHE_SIZE)(decode_acknowledgement)),
     ]
     originals = [(module, name, getattr(module, name)) for module, name, _ in patches]
