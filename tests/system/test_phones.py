@@ -164,7 +164,7 @@ def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list
     assert "no file of this page" in page.run("load(new File(['beer'], 'prices.csv')).catch(error => error.message)")
     before = status(south.running)["entries"]
     phone.walk("south")
-    page.until("remark.includes('changed on the way')")
+    page.until("remark.includes('modified in transit')")
     page.until("here?.place === 'bar south' && state === here.state")
     assert status(south.running)["entries"] == before
     phone.walk("north")

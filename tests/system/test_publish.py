@@ -81,7 +81,7 @@ def test_publish_reaches_unknown_zones_and_names_absent_devices_and_lost_edits(t
             bar.until("ready")
         printed = " ".join(_office("publish", "--venue", restored, "--interface", LOOPBACK).split())
         stop([a, b, c])
-    assert "is at a, b, c now" in printed
+    assert "the changes reached a, b, c, and" in printed
     assert "NOT REACHED: 1 of 4 devices" in printed
     assert "Not found on this network: off They" in printed
     assert "Zone 'south' is not in the venue configuration" in printed
