@@ -370,7 +370,7 @@ def test_malformed_cutoff_position_is_refused(position):
     before = [bytes(16), 1, FIRST_ID]
     alone = [position]
     for positions in (alone, [before, position]):
-        with pytest.raises(BadStatement, match="cutoff position"):
+        with pytest.raises(BadStatement, match="a place of a cut"):
             read(1, b"\x05", 1, positions)
 
 
