@@ -15,12 +15,12 @@ from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from reader.orders.intent import decode_open_intents
-from tests.system.commands import DEVICE
 
 OWN: Final = "own.db"
 REPLICA: Final = "replica.db"
 LEDGER: Final = "settlement.db"
 ROOT: Final = "root.pem"
+DEVICE: Final = "device.pem"
 
 Json: TypeAlias = "Mapping[str, Json] | Sequence[Json] | str | int | bool | None"
 

@@ -66,7 +66,7 @@ def make_newer(path: Path, version: int) -> bytes:
 @pytest.mark.parametrize("name", [OWN, REPLICA])
 def test_store_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(directory: Path, name: str) -> None:
     before = make_newer(directory / name, 2)
-    with pytest.raises(StoreDamaged, match=rf"{name} .*version 2.*reads (version )?1"):
+    with pytest.raises(StoreDamaged, match=rf"{name} .*version 2.*requires 1"):
         BatchStore(directory / name, Durability.POWER_CUT)
     assert (directory / name).read_bytes() == before
 
