@@ -53,6 +53,7 @@ def test_parcels_left_on_a_phone_deliver_every_log(event):
 
 def test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event):
     event.open()
+    event.type("status", "status")  # The reader loads its fiscal state after `ready`, but before it takes input.
     assert json.loads(event.run("status", event.directory / "bar", "--json"))["fiscal"]["sent_receipt"] == 7
     assert event.tap("order beer", "ntag213") == 2000 - 600 - 600
     assert event.tap("order fries", "ntag424") == 2000 - 600 - 440
