@@ -86,7 +86,7 @@ class WristbandAccounts:
         """Recompute the postings and online check decisions of all dirty wristbands."""
         dirty, checked = self._ingest.dirty, self._checks.wristbands()
         cap_minor = tap_minor_max(self._logs.document.document())
-        for wristband in dirty | self._reissues.successors(dirty):
+        for wristband in sorted(dirty | self._reissues.successors(dirty)):
             transactions = self._transactions(wristband)
             postings = self._compute_postings(wristband, transactions)
             self._write(wristband, transactions, postings)

@@ -5,6 +5,9 @@ golden.json was written by another process, so the comparisons here and in test_
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from typing import Final
 
 import pytest
@@ -12,6 +15,7 @@ import pytest
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
+from tests.programs import TREE
 from tests.sim.golden import committed
 
 SEED: Final = 3
@@ -55,3 +59,12 @@ def test_tracing_and_progress_do_not_change_the_run() -> None:
 def test_different_seeds_have_different_traces() -> None:
     traces = committed()["full-chaos"].values()
     assert len(set(traces)) == len(traces) > 1
+
+
+@pytest.mark.full
+def test_online_checks_are_answered_in_the_same_order_under_any_hash_seed():
+    command = [sys.executable, "-c", "from tests.sim.golden import hash_of; print(hash_of('tight-limits', 1))"]
+    first, second = (
+        subprocess.check_output(command, cwd=TREE, env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "12"
+    )
+    assert first == second
