@@ -29,7 +29,8 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.vouchers import Redemption, VouchersView
 from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.view import WristbandStanding, WristbandsView
+from mesh.views.wristbands.standing import WristbandStanding
+from mesh.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, card_id, seal
 from reader.orders.intent import Basket, IntentDraft, OpenIntent, SalesState, decode_open_intents
 from reader.orders.order import CheckoutOrder

@@ -14,7 +14,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.replication.events import SignatureFailed
 from mesh.views.wristbands.evidence import DoubleSpendProof, is_tap, prove_double_spend
-from mesh.views.wristbands.view import Conflict, TapRef
+from mesh.views.wristbands.standing import Conflict, TapRef
 
 SignedTap: TypeAlias = tuple[bytes, bytes]
 """The genesis of a log, and the entry of a tap in it."""

@@ -13,7 +13,7 @@ from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_console_text, with_full_stop
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.view import TapRef
+from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent

@@ -16,7 +16,7 @@ from mesh.ports import StatementSigner
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.view import WristbandStanding
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import OpenIntent, SalesState
 from reader.tap.events import Event
 from reader.wristbands.authorisation import PresentedWristband

@@ -17,7 +17,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.view import WristbandStanding
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
 from reader.wristbands.authorisation import PresentedWristband

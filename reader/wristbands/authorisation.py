@@ -26,7 +26,7 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, record_hash
 from mesh.messages import _, capitalise, join_with_word, message_of, sentences
 from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals, first_exceeded_cap
-from mesh.views.wristbands.view import TapRef, WristbandStanding, WristbandStatus
+from mesh.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
 from reader.card import (
     FIRST_SEQ,
     AllowanceUsedUp,

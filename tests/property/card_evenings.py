@@ -19,7 +19,8 @@ from hypothesis import strategies as st
 from mesh.core.chain import EntryBatch, parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import TapBody
-from mesh.views.wristbands.view import Conflict, WristbandStatus, WristbandsView
+from mesh.views.wristbands.standing import Conflict, WristbandStatus
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import runs_of
 

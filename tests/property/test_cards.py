@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.views.wristbands.view import WristbandStatus, WristbandsView
+from mesh.views.wristbands.standing import WristbandStatus
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import (

@@ -14,7 +14,8 @@ from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.tap_body import AbortBody, TapBody
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.wristbands.reissues import record_after_reissue
-from mesh.views.wristbands.view import WristbandStatus, WristbandsView
+from mesh.views.wristbands.standing import WristbandStatus
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import BARS, TILL, VENUE, draw_deliveries, evenings, taps_in, view_of

@@ -50,7 +50,7 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.view import Conflict, TapRef
+from mesh.views.wristbands.standing import Conflict, TapRef
 
 _Result = TypeVar("_Result")
 _OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK})

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.revocation import RevocationStatement
-from mesh.views.wristbands.view import Conflict
+from mesh.views.wristbands.standing import Conflict
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from mesh.device.proofs import DoubleSpendProofs, SignedTap
 from mesh.replication.events import Event
 from mesh.shell.storage.store import BatchStore
 from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.view import Conflict, TapRef
+from mesh.views.wristbands.standing import Conflict, TapRef
 
 _WRISTBANDS_PER_BATCH: Final = 64
 

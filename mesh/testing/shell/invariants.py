@@ -37,7 +37,7 @@ from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.machine import SimMachine
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.view import WristbandStanding
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
 from reader.tap.ports import TapVenue

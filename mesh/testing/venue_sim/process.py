@@ -34,7 +34,8 @@ from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from mesh.testing.virtual.trace import Trace
 from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.view import Conflict, InternPool, WristbandsView
+from mesh.views.wristbands.standing import Conflict
+from mesh.views.wristbands.view import InternPool, WristbandsView
 from reader.orders.intent import Intent
 
 READ_BACK_S: Final = (0.001, 0.02)

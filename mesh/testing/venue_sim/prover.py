@@ -15,7 +15,7 @@ from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.view import Conflict
+from mesh.views.wristbands.standing import Conflict
 
 RETRY_S: Final = 0.02
 

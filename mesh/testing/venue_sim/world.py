@@ -40,7 +40,8 @@ from mesh.testing.virtual.network import IN_TRANSIT, SimNetwork
 from mesh.testing.virtual.signatures import cheap_signatures, shared_verification
 from mesh.testing.virtual.store import BatchPool
 from mesh.testing.virtual.trace import Trace
-from mesh.views.wristbands.view import Conflict, InternPool
+from mesh.views.wristbands.standing import Conflict
+from mesh.views.wristbands.view import InternPool
 from reader.orders.intent import Intent
 from reader.tap.events import Amber, Green, OrderSettled, Red, Screen, TapNotice
 

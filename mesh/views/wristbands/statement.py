@@ -24,7 +24,8 @@ from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.evidence import is_tap
 from mesh.views.wristbands.gaps import Gap, gap_ending_at, known_record
 from mesh.views.wristbands.reissues import outgoing_reissues
-from mesh.views.wristbands.view import TapRef, WristbandsView
+from mesh.views.wristbands.standing import TapRef
+from mesh.views.wristbands.view import WristbandsView
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from enum import Enum
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
@@ -40,59 +39,10 @@ from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, co
 from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, canonical_form, collides, contains_field
 from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, uncorroborated_revoked_taps
 
 _TAP: Final = int(Kind.TAP)
-
-
-@dataclass(frozen=True, slots=True)
-class TapRef:
-    """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
-
-    log_id: bytes
-    seq: int
-    tap_id: bytes
-    card: bytes
-    operation: Operation
-    amount_minor: int
-    consumed: bytes
-    """Hash prefix of the record that the tap read."""
-    written: bytes
-    """Hash prefix of the record that the tap wrote."""
-
-
-@dataclass(frozen=True, slots=True)
-class Conflict:
-    """A double spend: two or more distinct valid taps that consumed the same record of one wristband."""
-
-    card: bytes
-    consumed: bytes
-    taps: tuple[TapRef, ...]
-    at_risk_minor: int
-    """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
-
-
-class WristbandStatus(Enum):
-    """A wristband is usable (`OPEN`) or blocked by a conflict (`HELD`)."""
-
-    OPEN = "open"
-    HELD = "held"
-
-
-@dataclass(frozen=True, slots=True)
-class WristbandStanding:
-    """The known reasons to decline a wristband that presents a particular record."""
-
-    status: WristbandStatus
-    conflicts: tuple[Conflict, ...]
-    consumed_by: TapRef | None
-    """A tap that already consumed the presented record, which indicates a rollback or a clone."""
-    sibling: TapRef | None
-    """A tap that consumed the presented record's parent but wrote a different record, which indicates a clone."""
-    unvouched: str | None = None
-    """The name of the revoked device that wrote the presented record, if no valid entry confirms the write."""
-    replaced_by: TapRef | None = None
-    """The reissue that retired this wristband and moved its account to another."""
 
 
 @dataclass(slots=True)

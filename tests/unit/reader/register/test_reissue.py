@@ -14,7 +14,7 @@ from mesh.shell.devices.device import Device, open_device
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
 from mesh.views.wristbands.reissues import record_after_reissue
-from mesh.views.wristbands.view import WristbandStatus
+from mesh.views.wristbands.standing import WristbandStatus
 from reader.register.reissue import CannotReissue, parse_account_command
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance

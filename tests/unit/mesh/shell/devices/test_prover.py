@@ -8,7 +8,7 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.devices.notices import DoubleSpendDetected
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.wristbands.evidence import verify_proof
-from mesh.views.wristbands.view import WristbandStatus
+from mesh.views.wristbands.standing import WristbandStatus
 from tests.factory import LogWriter, Venue, Wristband
 from tests.ondisk.make import put
 

@@ -29,7 +29,8 @@ from mesh.entries.wristband_record import (
 )
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.wristbands.evidence import make_proof, verify_proof
-from mesh.views.wristbands.view import WristbandStatus, WristbandsView
+from mesh.views.wristbands.standing import WristbandStatus
+from mesh.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, seal
 from tests.counter import MAC_KEY, World, greens
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband

@@ -13,7 +13,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.wristband_record import key_id, record_hash
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.storage.store import BatchStore, Durability
-from mesh.views.wristbands.view import WristbandStanding
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband
 from reader.program.app import identity_of
 from reader.tap.venue_views import ANY_WRITER, VenueViews

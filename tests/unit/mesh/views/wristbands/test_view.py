@@ -14,7 +14,8 @@ from mesh.entries.transaction import Transaction
 from mesh.entries.wristband_record import key_id, record_hash
 from mesh.views.membership.trust import TrustView
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.view import Conflict, TapRef, WristbandStanding, WristbandStatus, WristbandsView
+from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 

@@ -1,0 +1,58 @@
+"""Results of querying the wristband view: whether a wristband may pay, and the double spends that block it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+from mesh.core.kinds import Operation
+
+
+@dataclass(frozen=True, slots=True)
+class TapRef:
+    """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
+
+    log_id: bytes
+    seq: int
+    tap_id: bytes
+    card: bytes
+    operation: Operation
+    amount_minor: int
+    consumed: bytes
+    """Hash prefix of the record that the tap read."""
+    written: bytes
+    """Hash prefix of the record that the tap wrote."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conflict:
+    """A double spend: two or more distinct valid taps that consumed the same record of one wristband."""
+
+    card: bytes
+    consumed: bytes
+    taps: tuple[TapRef, ...]
+    at_risk_minor: int
+    """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
+
+
+class WristbandStatus(Enum):
+    """A wristband is usable (`OPEN`) or blocked by a conflict (`HELD`)."""
+
+    OPEN = "open"
+    HELD = "held"
+
+
+@dataclass(frozen=True, slots=True)
+class WristbandStanding:
+    """The known reasons to decline a wristband that presents a particular record."""
+
+    status: WristbandStatus
+    conflicts: tuple[Conflict, ...]
+    consumed_by: TapRef | None
+    """A tap that already consumed the presented record, which indicates a rollback or a clone."""
+    sibling: TapRef | None
+    """A tap that consumed the presented record's parent but wrote a different record, which indicates a clone."""
+    unvouched: str | None = None
+    """The name of the revoked device that wrote the presented record, if no valid entry confirms the write."""
+    replaced_by: TapRef | None = None
+    """The reissue that retired this wristband and moved its account to another."""
