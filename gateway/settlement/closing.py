@@ -76,10 +76,10 @@ def open_bars(rows: LedgerRows, logs: LedgerLogs) -> list[OpenBar]:
         devices.add(log.certificate)
         shutdowns.open_log(log.log_id, log.genesis)
         if roles & SELLING:
-            last = max((head.position for head in log.heads), key=lambda position: position.seq)
-            newest = dict(rows.entries(log.number, last.seq, last.seq))[last.id]
-            first_ms, last_ms = (decode_entry(data).time_ms for data in (log.genesis.entry, newest))
-            bars.hear(log.log_id, log.genesis, first_ms, last_ms)
+            first_ms = decode_entry(log.genesis.entry).time_ms
+            for tip in (head.position for head in log.heads):
+                newest = dict(rows.entries(log.number, tip.seq, tip.seq))[tip.id]
+                bars.hear(log.log_id, log.genesis, first_ms, decode_entry(newest).time_ms)
         if log.lane is Lane.CONTROL and (roles & SELLING or Role.MANAGER in roles):
             for entry_id, data in rows.entries(log.number):
                 entry = decode_entry(data)

@@ -91,6 +91,17 @@ def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night):
     assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
 
 
+@pytest.mark.parametrize("direction", [1, -1])
+def test_last_activity_of_a_forked_log_is_independent_of_arrival_order(night, direction):
+    early = LogWriter(night.venue.device("Bar 3", Role.READER))
+    late = early.fork()
+    latest_ms = late.time_ms = early.time_ms + 60_000
+    for branch in [early, late][::direction]:
+        branch.abort(bytes(16), b"")
+        night.ledger.accept([OfferedBatch(*batch) for batch in branch.runs()])
+    assert [bar.heard_ms for bar in night.ledger.open_bars() if bar.device.name == "Bar 3"] == [latest_ms]
+
+
 def test_open_bars_and_duplicated_devices_are_reported(night):
     never = night.venue.device("Bar 3", Role.READER)
     night.office.append(Kind.DEVICE, never.certificate.der)
