@@ -86,7 +86,7 @@ def test_full_disk_exits_with_code_4_and_loses_no_acknowledged_entry(
     limited = (require_program("prlimit"), "--fsize=300000", "--")
     options = ("--dir", str(bar.directory), "--zone", "north", "--json", "--no-mdns", *LOOPBACK)
     with Program("tests.system.inside:enter", *limited, APPENDER, *options) as program:
-        with pytest.raises(AssertionError, match=r"the\s+disk\s+refused\s+a\s+write"):
+        with pytest.raises(AssertionError, match="disk write failed"):
             program.until("a line that it never says")
         assert program.wait() == 4
         said = [line for line in program.seen if line["event"] == "appended"]
