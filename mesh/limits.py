@@ -178,6 +178,16 @@ REFUSAL_CHARS_MAX: Final = 400
 ACK_BYTES_MAX: Final = 16 * 1024
 ACK_QUARANTINED_IDS_MAX: Final = 256
 """Quarantined entries listed in an acknowledgement. Its count includes all of them."""
+ACK_BATCH_LOGS_MAX: Final = 256
+"""Logs in one acknowledgement batch, which then stays within `ACK_BYTES_MAX`."""
+ACK_BATCH_INTERVAL_S: Final = 10.0
+"""Interval between acknowledgement batches in a busy venue, and the longest that a log waits for one."""
+ACK_BATCH_BURST_MAX: Final = 60
+"""Batches that are published without waiting, after a quiet period."""
+ACK_SNAPSHOT_BATCHES: Final = 256
+"""A gateway acknowledges all logs again after this many batches."""
+ACK_SUFFIX_ENTRIES: Final = 2 * ACK_SNAPSHOT_BATCHES
+"""The newest entries of an acknowledgement log that normally include a snapshot, and so supersede the rest."""
 STORE_EPOCHS_MAX: Final = 64
 """Epochs that one succession supersedes; more take several statements."""
 ACKS_PER_RESPONSE_MAX: Final = 256
@@ -230,7 +240,7 @@ CERTIFICATE_ROLES_MAX: Final = 16
 TOKEN_URI_CHARS_MAX: Final = 2048
 PIN_BYTES_MAX: Final = 256
 LOGS_PER_SIGNER_MAX: Final = 1024
-"""Logs that one process opens: three lanes, and a new log where a transaction was rolled back after signing."""
+"""Logs that one process opens: one per lane, one for acknowledgements, and another after each rolled-back commit."""
 KEY_FILE_BYTES_MAX: Final = 4 * 1024
 REQUEST_BYTES_MAX: Final = 1024
 """A device's request to be enrolled: a name, two keys, two signatures."""

@@ -34,6 +34,10 @@ class Kind(IntEnum):
     """The settlement service's acknowledgement of sales submitted to the fiscal API; control lane."""
     SUCCESSION = 12
     """The settlement service's signed statement that earlier epochs of its ledger have ended; control lane."""
+    ACK_BATCH = 13
+    """The settlement service's acknowledgement of many logs under one signature; control lane."""
+    DOUBLE_SPEND = 14
+    """A proof that two taps consumed the same wristband record. Any device may publish it; control lane."""
     TAP = 16
     ABORT = 17
     CHECK_REQUEST = 18

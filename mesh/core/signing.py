@@ -38,6 +38,7 @@ class Domain(Enum):
     CHECK = b"tapmesh/check/1"
     FISCAL_MARK = b"tapmesh/fiscal-mark/1"
     SUCCESSION = b"tapmesh/succession/1"
+    ACK_BATCH = b"tapmesh/ack-batch/1"
 
 
 RawSign: TypeAlias = Callable[[bytes], bytes]
@@ -134,7 +135,9 @@ class EquivocationGuard:
         if kind != Kind.GENESIS or prev != NO_PREV:
             raise NoGenesis(f"refusing to sign an entry 0 that does not open a log. {_ADVICE}")
         if len(self._opened) >= LOGS_PER_SIGNER_MAX:
-            raise TooManyOpenLogs(f"this process has opened {LOGS_PER_SIGNER_MAX} logs; three is normal. {_ADVICE}")
+            raise TooManyOpenLogs(
+                f"this process has opened {LOGS_PER_SIGNER_MAX} logs; up to four is normal. {_ADVICE}"
+            )
 
     def _claim_seq(self, log_id: bytes, seq: int, prev: bytes, kind: int) -> None:
         head = self._heads.get(log_id)

@@ -1,7 +1,8 @@
 """Signs and chains a device's own entries before they are stored.
 
 Each process lazily opens a new log per lane and never appends to an older one, so a restored backup or a second process
-cannot equivocate by accident. Each genesis lists the stored heads of the device's earlier logs.
+cannot equivocate by accident. Each genesis lists the stored heads of the device's earlier logs. Settlement
+acknowledgements go to a control log of their own, so that revocations and keys never queue behind them.
 
 Heads advance only after a commit. If signed entries are never committed, their seqs are spent and a new log is opened.
 """
@@ -10,11 +11,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Final, Literal, TypeAlias
 
 from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce
 from mesh.ports import EntrySigner
+
+ACKNOWLEDGEMENTS: Final = "acknowledgements"
+LogSlot: TypeAlias = Lane | Literal["acknowledgements"]
+"""Names one of a process's open logs: the ordinary log of a lane, or the acknowledgement log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,68 +32,81 @@ class EntryDraft:
     kind: int
     body: bytes
 
+    @property
+    def slot(self) -> LogSlot:
+        """The log that the entry goes to."""
+        return ACKNOWLEDGEMENTS if self.lane is Lane.CONTROL and self.kind in ACKNOWLEDGEMENT_KINDS else self.lane
+
 
 class OpenLogs:
-    """The current log of each lane. The caller must hold a lock from :meth:`sign` to :meth:`committed`."""
+    """The current log of each slot. The caller must hold a lock from :meth:`sign` to :meth:`committed`."""
 
     def __init__(self, certificate: bytes, signer: EntrySigner, earlier: Iterable[KnownHead]) -> None:
         """`certificate` is the device's own, as DER; `earlier` are the heads of the logs of its earlier processes."""
         self.earlier = list(earlier)
-        self.heads: dict[Lane, KnownHead] = {}
-        """The last committed entry of each lane."""
+        self.heads: dict[LogSlot, KnownHead] = {}
+        """The last committed entry of each slot."""
         self._certificate = certificate
         self._signer = signer
-        self._prepared: dict[Lane, tuple[list[bytes], bytes]] = {}
-        """By lane: the ids of the logs that a pre-signed genesis lists, and that genesis."""
+        self._prepared: dict[LogSlot, tuple[list[bytes], bytes]] = {}
+        """By slot: the ids of the logs that a pre-signed genesis lists, and that genesis."""
 
-    def prepare(self, lane: Lane, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
-        """Sign a lane's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
-        if lane in self.heads:
+    def prepare(self, slot: LogSlot, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
+        """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
+        if slot in self.heads:
             return
         known = [*self.earlier, *self.heads.values()]
         log_ids = [head.log_id for head in known]
         # Sign again if a log was opened since: two logs that do not name each other look like two machines.
-        if lane not in self._prepared or self._prepared[lane][0] != log_ids:
-            body = encode_genesis(self._certificate, random_bytes(NONCE_BYTES), lane, known)
-            self._prepared[lane] = log_ids, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
+        if slot not in self._prepared or self._prepared[slot][0] != log_ids:
+            body = _genesis_body(self._certificate, random_bytes(NONCE_BYTES), slot, known)
+            self._prepared[slot] = log_ids, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
 
     def sign(
         self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
-    ) -> dict[Lane, EntryBatch]:
+    ) -> dict[LogSlot, EntryBatch]:
         """Sign drafts, adding a genesis where needed. Return the batches to commit in one transaction.
 
         `time_ms` is Unix time, and `random_bytes` supplies the genesis nonces.
         """
         time_ms = max(0, time_ms)
-        entries: dict[Lane, list[bytes]] = {}
-        heads: dict[Lane, KnownHead] = {}
+        entries: dict[LogSlot, list[bytes]] = {}
+        heads: dict[LogSlot, KnownHead] = {}
         for draft in drafts:
-            signed = entries.setdefault(draft.lane, [])
-            head = heads.get(draft.lane) or self._usable_head(draft.lane)
+            signed = entries.setdefault(draft.slot, [])
+            head = heads.get(draft.slot) or self._usable_head(draft.slot)
             if head is None:
-                self.prepare(draft.lane, time_ms, random_bytes)
-                signed.append(self._prepared.pop(draft.lane)[1])
+                self.prepare(draft.slot, time_ms, random_bytes)
+                signed.append(self._prepared.pop(draft.slot)[1])
                 identifier = entry_id(signed[0])
                 head = KnownHead(identifier[:LOG_ID_BYTES], 0, identifier)
             if draft.kind != Kind.GENESIS:
                 signed.append(self._sign(head.log_id, head.seq + 1, head.id, time_ms, draft.kind, draft.body))
                 head = KnownHead(head.log_id, head.seq + 1, entry_id(signed[-1]))
-            heads[draft.lane] = head
-        return {lane: validate_batch(heads[lane].log_id, signed) for lane, signed in entries.items() if signed}
+            heads[draft.slot] = head
+        return {slot: validate_batch(heads[slot].log_id, signed) for slot, signed in entries.items() if signed}
 
-    def _usable_head(self, lane: Lane) -> KnownHead | None:
-        """Return the head to append to, or None if the lane needs a new log."""
-        head = self.heads.get(lane)
+    def _usable_head(self, slot: LogSlot) -> KnownHead | None:
+        """Return the head to append to, or None if the slot needs a new log."""
+        head = self.heads.get(slot)
         if head is None or self._signer.next_seq(head.log_id) == head.seq + 1:
             return head
         # The signer is out of step with the disk, after a rollback or a hardware token failure.
-        self.earlier.append(self.heads.pop(lane))
+        self.earlier.append(self.heads.pop(slot))
         return None
 
     def _sign(self, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
         return self._signer.sign_entry(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=int(kind), body=body)
 
-    def committed(self, batches: Mapping[Lane, EntryBatch]) -> None:
+    def committed(self, batches: Mapping[LogSlot, EntryBatch]) -> None:
         """Advance the heads once the result of :meth:`sign` is durable."""
-        for lane, batch in batches.items():
-            self.heads[lane] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
+        for slot, batch in batches.items():
+            self.heads[slot] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
+
+
+def _genesis_body(certificate: bytes, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
+    if isinstance(slot, Lane):
+        lane, flags = slot, LogFlag.READS_ACK_BATCHES
+    else:
+        lane, flags = Lane.CONTROL, LogFlag.READS_ACK_BATCHES | LogFlag.ACKNOWLEDGEMENTS
+    return encode_genesis(certificate, flagged_nonce(flags, random_nonce), lane, known)

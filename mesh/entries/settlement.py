@@ -1,6 +1,6 @@
-"""Entries exchanged with the settlement service: RECEIPT, SUCCESSION, CHECK_REQUEST, CHECK_ANSWER and FISCAL_MARK.
+"""Entries exchanged with the settlement service: acknowledgements, epoch successions and online checks.
 
-RECEIPT acknowledges settled entries, and FISCAL_MARK acknowledges sales submitted to the tax authority.
+RECEIPT and ACK_BATCH acknowledge settled entries, and FISCAL_MARK acknowledges sales submitted to the tax authority.
 The service signs all but the request, so the device that publishes them need not be trusted.
 """
 
@@ -10,6 +10,7 @@ from dataclasses import asdict
 from typing import Final
 
 from mesh.core.acknowledgement import VerifiedAcknowledgement, verify_acknowledgement
+from mesh.core.acknowledgement_batch import VerifiedAcknowledgementBatch, verify_acknowledgement_batch
 from mesh.core.fiscal_mark import VerifiedMark, verify_mark
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.online_check import CheckRequest, VerifiedCheckResponse, decode_check_request, verify_check_response
@@ -26,6 +27,17 @@ def _show_acknowledgement(verified: VerifiedAcknowledgement) -> dict[str, Displa
         "sum_minor": acknowledgement.sum_minor,
         "verified_up_to": acknowledgement.verified_up_to,
         "set_aside": acknowledgement.set_aside_count,
+    }
+
+
+def _show_batch(verified: VerifiedAcknowledgementBatch) -> dict[str, DisplayValue]:
+    return {
+        "service": verified.signer.name,
+        "epoch": verified.batch.store_epoch.hex(),
+        "logs": [
+            {"log": log_id.hex(), "head_seq": head_seq, "sum_minor": sum_minor}
+            for log_id, head_seq, sum_minor in verified.batch.heads
+        ],
     }
 
 
@@ -72,6 +84,7 @@ def _show_fiscal_acknowledgement(verified: VerifiedMark) -> dict[str, DisplayVal
 
 
 RECEIPT: Final = EntryDefinition(Kind.RECEIPT, Lane.CONTROL, verify_acknowledgement, _show_acknowledgement)
+ACK_BATCH: Final = EntryDefinition(Kind.ACK_BATCH, Lane.CONTROL, verify_acknowledgement_batch, _show_batch)
 SUCCESSION: Final = EntryDefinition(Kind.SUCCESSION, Lane.CONTROL, verify_succession, _show_succession)
 CHECK_REQUEST: Final = EntryDefinition(
     Kind.CHECK_REQUEST, Lane.CONTROL, lambda body, root: decode_check_request(body), _show_check_request, SELLING

@@ -16,13 +16,14 @@ from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
+from mesh.entries.double_spend import DOUBLE_SPEND
 from mesh.entries.end import END
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.reimbursement import BORNE
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
-from mesh.entries.settlement import CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
+from mesh.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
 from mesh.entries.tap import ABORT, TAP
@@ -32,7 +33,7 @@ from mesh.errors import PeerError
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
-    *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION),
+    *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     *(TAP, ABORT, BORNE, SALE, TILL),
     LATENCY,
 )

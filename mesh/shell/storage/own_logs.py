@@ -83,7 +83,7 @@ class LogWriter:
     def append_all(
         self, drafts: Sequence[EntryDraft], *, also: Callable[[BatchStore], None] | None = None
     ) -> list[AppendResult]:
-        """Append several entries atomically, and return one result per lane."""
+        """Append several entries atomically, and return one result per log."""
         return self._logs.append(drafts, also)
 
     def open(self, lane: Lane) -> bytes:

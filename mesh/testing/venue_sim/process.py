@@ -18,7 +18,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.device.outbox import LogTransfer, Outbox
-from mesh.device.own_logs import EntryDraft, OpenLogs
+from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.limits import REFUSED_PEER_S
 from mesh.replication import events, overlay_events
@@ -331,7 +331,7 @@ class SimProcess:
 
         self.storage.commit(write, lambda: self._on_appended(append, batches))
 
-    def _on_appended(self, append: _Append, batches: dict[Lane, EntryBatch]) -> None:
+    def _on_appended(self, append: _Append, batches: dict[LogSlot, EntryBatch]) -> None:
         self.logs.committed(batches)
         (batch,) = batches.values()
         self._appends.popleft()
