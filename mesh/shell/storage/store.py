@@ -33,6 +33,11 @@ REPLICA_FILE: Final = "replica.db"
 _INSERT_BATCH: Final = "INSERT INTO run (log, branch, first_seq, last_seq, tip, verified, entries) VALUES "
 _BATCH_VALUES: Final = "(?, ?, ?, ?, ?, ?, ?)"
 _ROWS_PER_INSERT: Final = 64
+_OVERLAPPING: Final = (
+    "FROM run WHERE log = ?1 AND branch = ?2 AND last_seq >= ?3 AND first_seq <= ?4 AND first_seq >= "
+    "coalesce((SELECT max(first_seq) FROM run WHERE log = ?1 AND branch = ?2 AND first_seq <= ?3), ?3)"
+)
+"""The rows that overlap a segment. Only `first_seq` is indexed, so without its lower bound a query scans the log."""
 
 _Result = TypeVar("_Result")
 
@@ -198,11 +203,8 @@ class BatchStore:
 
         The result ends with a stored batch, whose last signature was verified, or at the end of the segment.
         """
-        sql = (
-            "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND branch = ? AND last_seq >= ? "
-            "AND first_seq <= ? ORDER BY first_seq"
-        )
-        values = (self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq)
+        sql = f"SELECT first_seq, last_seq, entries {_OVERLAPPING} ORDER BY first_seq"
+        values = self._segment_values(log_id, segment)
         blobs: list[bytes] = []
         count, size, next_seq, truncated = 0, 0, segment.first_seq, False
         for first, batch_last, stored in self._execute(sql, values):
@@ -218,6 +220,9 @@ class BatchStore:
             count, size, next_seq, truncated = count + added, size + len(blob), last + 1, last < batch_last
         return Chunk(count, b"".join(blobs), next_seq, truncated) if count else None
 
+    def _segment_values(self, log_id: bytes, segment: Segment) -> tuple[int, int, int, int]:
+        return self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq
+
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
@@ -230,11 +235,12 @@ class BatchStore:
 
     def read_at(self, log_id: bytes, seq: int) -> list[bytes]:
         """Return the entries at `seq` on all branches; there are several if the log forked."""
-        sql = "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND first_seq <= ? AND last_seq >= ?"
+        branches = list(self._execute("SELECT number FROM branch WHERE log = ?", (self._log_number(log_id),)))
         found: list[bytes] = []
-        for first, last, blob in self._execute(sql, (self._log_number(log_id), seq, seq)):
-            assert isinstance(first, int) and isinstance(last, int) and isinstance(blob, bytes)
-            found.append(split_batch(last - first + 1, blob)[seq - first])
+        for (branch,) in branches:
+            assert isinstance(branch, int)
+            if (chunk := self.read_batch(log_id, Segment(branch, seq, seq))) is not None:
+                found += split_batch(chunk.count, chunk.blob)
         return found
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
@@ -252,17 +258,12 @@ class BatchStore:
 
     def measure(self, log_id: bytes, segments: Sequence[Segment]) -> int:
         """Estimate the size of these segments in bytes."""
-        sql = (
-            "SELECT coalesce(sum(length(entries)), 0) FROM run WHERE log = ? AND branch = ? AND last_seq >= ? "
-            "AND first_seq <= ?"
-        )
+        sql = f"SELECT coalesce(sum(length(entries)), 0) {_OVERLAPPING}"
         total = 0
         for segment in segments:
-            for (size,) in self._execute(
-                sql, (self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq)
-            ):
-                assert isinstance(size, int)
-                total += size
+            ((size,),) = self._execute(sql, self._segment_values(log_id, segment))
+            assert isinstance(size, int)
+            total += size
         return total
 
     def size(self) -> tuple[int, int]:
