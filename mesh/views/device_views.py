@@ -33,6 +33,7 @@ from mesh.views.register.vouchers import VouchersView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
+from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import TillTotalsView
 from mesh.views.wristbands.view import InternPool, WristbandsView
 
@@ -44,8 +45,14 @@ class DeviceViews:
     """
 
     def __init__(
-        self, root: VenueRoot, sharing: InternPool | None = None, *, own_logs: AbstractSet[bytes] = frozenset()
+        self,
+        root: VenueRoot,
+        sharing: InternPool | None = None,
+        *,
+        own_logs: AbstractSet[bytes] = frozenset(),
+        tables: Tables | None = None,
     ) -> None:
+        self.tables = tables = Tables() if tables is None else tables
         self.own_logs = own_logs
         self.trust = TrustView()
         self.cards = WristbandsView(self.trust, sharing)
@@ -56,7 +63,7 @@ class DeviceViews:
         self.card_keys = BundleKeysView(self.trust, may_hold_card_key)
         self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda config: config.card_mac_key
         """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
-        self.receipts = AcknowledgementsView(root, own_logs, self.trust)
+        self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
         self.checks = OnlineChecksView(root, self.trust)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__)
         self.ends = ShutdownsView()
@@ -92,6 +99,7 @@ class DeviceViews:
                 self.vouchers.fold(run)
             return self.cards.fold(run)
         self.trust.fold(run)
+        self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
             self._fold_control(run, genesis)
         return []
@@ -143,8 +151,6 @@ _CONTROL_FOLDS: Final[dict[int, Callable[[DeviceViews, _ControlEntry], object]]]
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
-    Kind.RECEIPT: lambda views, entry: views.receipts.fold(entry.body, carrier=entry.log_id),
-    Kind.SUCCESSION: lambda views, entry: views.receipts.fold_succession(entry.body),
     Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     Kind.END: lambda views, entry: views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body),

@@ -22,9 +22,12 @@ from typing import NamedTuple
 
 from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.kinds import Kind, Lane
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
+from mesh.views.tables import Tables
 
 
 class _SignedHead(NamedTuple):
@@ -64,7 +67,14 @@ class _Service:
 class AcknowledgementsView:
     """The RECEIPT and SUCCESSION entries. `own_logs` is not copied, so the caller can add to it later."""
 
-    def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], trust: TrustView | None = None) -> None:
+    def __init__(
+        self,
+        root: VenueRoot,
+        own_logs: AbstractSet[bytes],
+        trust: TrustView | None = None,
+        tables: Tables | None = None,
+    ) -> None:
+        self._tables = Tables() if tables is None else tables
         self._root = root
         self._own_logs = own_logs
         self._trust = TrustView() if trust is None else trust
@@ -73,6 +83,15 @@ class AcknowledgementsView:
         self._unverified: dict[bytes, dict[tuple[bytes, _Service, bytes], _SignedHead]] = {}
         """By log, then by carrier, service and epoch."""
         self._own_progress = 0
+
+    def fold_entries(self, batch: EntryBatch, genesis: Genesis) -> None:
+        """Add a batch of a control or telemetry log."""
+        if genesis.lane is Lane.CONTROL:
+            for _, _, _, _, _, kind, body in batch.fields:
+                if kind == Kind.RECEIPT:
+                    self.fold(body, carrier=batch.log_id)
+                elif kind == Kind.SUCCESSION:
+                    self.fold_succession(body)
 
     def fold(self, body: bytes, carrier: bytes = b"") -> None:
         """Add an acknowledgement found in the log `carrier`. An invalid one is ignored."""
