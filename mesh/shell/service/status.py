@@ -6,7 +6,7 @@ fields; those that need a running program are null in the latter.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,24 +17,19 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
-from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.currency import Currency
-from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane, Role
-from mesh.errors import PeerError
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
 from mesh.replication.durability import OwnLogReplicas
-from mesh.replication.events import Effect, LogUntrusted, Revoked
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
-from mesh.replication.node import Node
 from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
 from mesh.shell.service.notice_text import author_name, roles
-from mesh.shell.storage.loading import read_validated_batches
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.stored_state import read_stored_state
 from mesh.shell.system.alerts import alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -358,19 +353,19 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
-    state = _DiskState(certificate, root)
-    for name in (OWN_FILE, REPLICA_FILE):
-        if (directory / name).exists():
-            with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
-                state.read(store, is_own=name == OWN_FILE)
+    state = read_stored_state(directory, certificate, root)
     at_risk = MoneyAtRisk()
-    if state.money_heads:
+    own_logs = [
+        _own_log(OwnLogReplicas(log_id, head_seq, -1, -1, ()), lane, state.views.receipts.safe_seq(log_id))
+        for log_id, (lane, head_seq) in sorted(state.own.items())
+    ]
+    if money_heads := {log_id: head_seq for log_id, (lane, head_seq) in state.own.items() if lane is Lane.MONEY}:
         with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
-            for log_id, head_seq in state.money_heads.items():
+            for log_id, head_seq in money_heads.items():
                 segment = Segment(OWN_BRANCH, state.views.receipts.safe_seq(log_id) + 1, head_seq)
                 at_risk += _sum_segment(store, log_id=log_id, segment=segment)
     document = state.views.venue.document()
-    own = _own_fields(at_risk, None if document is None else document.currency, now_ms, list(state.own_logs()))
+    own = _own_fields(at_risk, None if document is None else document.currency, now_ms, own_logs)
     alerts = quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
@@ -390,71 +385,3 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         "warnings": alerts_json(alerts),
         **ledger,
     }
-
-
-class _DiskState:
-    """Views rebuilt from a device's files. A temporary node detects forks and revocations, as it does at startup."""
-
-    def __init__(self, certificate: DeviceCertificate, root: VenueRoot) -> None:
-        self._root = root
-        self._node = Node(certificate, root, "")
-        self.quotas = self._node.quotas
-        self._own: dict[bytes, tuple[Lane, int]] = {}
-        self.views = DeviceViews(root, own_logs=self._own.keys())
-        self.money_heads: dict[bytes, int] = {}
-        self.entries = 0
-        self.logs = 0
-
-    def read(self, store: BatchStore, *, is_own: bool) -> None:
-        if is_own:
-            for _, body in store.statements():
-                with suppress(PeerError):
-                    self._apply_effects(self._node.restore_revocation(body))
-        for log in store.logs():
-            self.logs += 1
-            self.entries += sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches)
-            with suppress(PeerError):  # Skip invalid logs; 'tapmesh log verify' reports them.
-                genesis = parse_genesis(log.genesis, self._root)
-                if is_own:
-                    self._add_own(log, genesis.lane)
-                self._apply_effects(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
-                segments = [Segment(branch.number, 1, branch.head.seq) for branch in log.branches if branch.head.seq]
-                self.quotas.charge(genesis, log.log_id, store.measure(log.log_id, segments))
-                if genesis.lane is Lane.CONTROL:
-                    self._fold(store, log, genesis)
-                else:
-                    self._record_activity(store, log, genesis)
-
-    def _fold(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        for batch in read_validated_batches(store, log):
-            self.views.fold(batch, genesis, self._node.untrusted_from.get(log.log_id))
-            self._apply_effects(self._node.restore_control(batch))
-
-    def _apply_effects(self, effects: Iterable[Effect]) -> None:
-        for effect in effects:
-            match effect:
-                case Revoked(statement):
-                    self.views.cards.revoke(statement)
-                case LogUntrusted(log_id, from_seq) if log_id in self._node.frontier.logs:
-                    self.views.contest(log_id, self._node.frontier.logs[log_id].genesis, from_seq)
-                case _:
-                    pass
-
-    def _record_activity(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        """Record the times of a log's first and last entries without reading those in between."""
-        head = max(log.branches, key=lambda branch: branch.head.seq)
-        (last,) = store.read_entries(log.log_id, Segment(head.number, head.head.seq, head.head.seq))
-        self.views.devices.add(genesis.certificate)
-        first_ms, last_ms = (decode_entry(entry).time_ms for entry in (log.genesis, last))
-        self.views.open_bars.hear(log.log_id, genesis, first_ms, last_ms)
-
-    def _add_own(self, log: StoredLog, lane: Lane) -> None:
-        head_seq = log.branches[OWN_BRANCH].head.seq
-        self._own[log.log_id] = lane, head_seq
-        if lane is Lane.MONEY:
-            self.money_heads[log.log_id] = head_seq
-
-    def own_logs(self) -> Iterator[dict[str, Json]]:
-        for log_id, (lane, head_seq) in sorted(self._own.items()):
-            own = OwnLogReplicas(log_id, head_seq, -1, -1, ())
-            yield _own_log(own, lane, self.views.receipts.safe_seq(log_id))
