@@ -8,6 +8,7 @@
     heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]             GET /v1/heads
     page     = [epoch, next, more, [statement, ...]]                  GET /v1/receipts, /v1/checks, /v1/marks
     request  = [[epoch, ...], [succession, ...], [acknowledgement, ...]]      POST /v1/succession
+    logs     = [log_id(16), ...]                                      POST /v1/acknowledgements
 
 In routes and field names, a `run` is a batch of entries and a `receipt` is a signed acknowledgement. The `epoch` is a
 random id that changes when the ledger is restored. Every decoder raises a `PeerError` for invalid input.
@@ -136,6 +137,19 @@ def decode_succession_request(body: bytes) -> SuccessionRequest:
             )
         case _:
             raise BadSettlementMessage("a succession request must be [epochs, successions, receipts]")
+
+
+def encode_batch_request(log_ids: Sequence[bytes]) -> bytes:
+    return encode(list(log_ids))
+
+
+def decode_batch_request(body: bytes) -> tuple[bytes, ...]:
+    """Parse the ids of the logs that an acknowledgement batch is to cover, or raise a `PeerError`."""
+    items = decode_array(body, bytes_max=limits.ACK_BYTES_MAX)
+    log_ids = _parse_byte_strings(items, limits.ACK_BATCH_LOGS_MAX, "log ids")
+    if any(len(log_id) != LOG_ID_BYTES for log_id in log_ids):
+        raise BadSettlementMessage(f"a log id must have {LOG_ID_BYTES} bytes")
+    return log_ids
 
 
 def encode_upload(runs: Sequence[OfferedBatch]) -> bytes:

@@ -50,6 +50,11 @@ class AcknowledgementQueue:
         self._published: dict[bytes, dict[bytes, tuple[object, ...]]] = {}
         self._pending: dict[bytes, dict[bytes, _PendingAcknowledgement]] = {}
 
+    def forget(self) -> None:
+        """Drop what is pending and what was published. The caller offers every acknowledgement again."""
+        self._published.clear()
+        self._pending.clear()
+
     def offer(self, verified: VerifiedAcknowledgement, lane: Lane | None, now: float) -> None:
         """Queue an acknowledgement if it qualifies. `lane` is None if its log is not stored locally."""
         ack = verified.receipt

@@ -26,6 +26,11 @@ from mesh.views.device_views import DeviceViews
 
 OVERDUE_S: Final = 60.0
 """The time that another service may lag behind this one before the operator is warned."""
+_VERIFICATIONS_PER_ROUND_MAX: Final = 64
+_LOSS_IGNORED: Final = (
+    "the settlement service has lost entries that it acknowledged, and is too old to announce that. Bars count them "
+    "as settled: upgrade the settlement service"
+)
 
 
 class EpochTracker:
@@ -51,6 +56,11 @@ class EpochTracker:
         self._epoch = b""
         self._heads: dict[bytes, int] = {}
         """The last seq of each log that the ledger is known to store."""
+        self._compared_version: int | None = None
+        """The view's version when the mesh last had no acknowledgement beyond `_heads`."""
+        self._evidence: list[bytes] = []
+        self._loss_reported_at: float | None = None
+        """When the service first received `_evidence` without beginning a new epoch."""
         self._retry_at = -math.inf
         self._refusal = ""
         self._sample: tuple[Acknowledgement, float] | None = None
@@ -61,13 +71,15 @@ class EpochTracker:
         if response.epoch != self._epoch:
             self._service, self._epoch = None, response.epoch
         self._heads = {log.log_id: max(head.seq for head in log.heads) for log in response.logs}
+        self._compared_version = self._loss_reported_at = None
         self._retry_at = -math.inf
 
     def on_received(self, verified: VerifiedAcknowledgement) -> None:
         """Record an acknowledgement that came directly from the service."""
         ack = verified.receipt
         if ack.store_epoch == self._epoch:
-            self._service = verified.signer
+            if self._service is None or self._service.der != verified.signer.der:
+                self._service, self._compared_version = verified.signer, None
             self._heads[ack.log_id] = max(ack.head_seq, self._heads.get(ack.log_id, -1))
 
     def on_published(self, ack: Acknowledgement) -> None:
@@ -92,10 +104,19 @@ class EpochTracker:
             self._refusal, self._retry_at = str(error), self._now() + UPSTREAM_RETRY_S_MAX
             return
         self._refusal = ""
+        if request.receipts and succession.epoch == self._epoch:
+            self._on_loss_denied()
         with self._views.changing:
             live = self._views.receipts.live_epochs(succession.signer)
         if succession.epoch not in live or not live.isdisjoint(succession.superseded):
             await self._publish(succession.data)
+
+    def _on_loss_denied(self) -> None:
+        """Warn if the service keeps its epoch although it lacks entries. An older one cannot read a batch."""
+        if self._loss_reported_at is None:
+            self._loss_reported_at = self._now()
+        elif self._now() - self._loss_reported_at >= OVERDUE_S:
+            self._refusal, self._retry_at = _LOSS_IGNORED, self._now() + UPSTREAM_RETRY_S_MAX
 
     def warning(self) -> str:
         """Return why posted sales do not count as settled at the bars, or an empty string."""
@@ -115,6 +136,19 @@ class EpochTracker:
             awaited = self._views.receipts.awaited_services(ack.log_id, ack.head_seq)
         return [service for service in awaited if service.der != ack.certificate]
 
+    def _find_evidence_of_loss(self, service: DeviceCertificate) -> list[bytes]:
+        """Return the mesh's acknowledgements of entries that the ledger lacks. Logs are compared once per change."""
+        view = self._views.receipts
+        for _ in range(_VERIFICATIONS_PER_ROUND_MAX):
+            if not view.verify_next():
+                break
+        evidence = view.receipts_beyond(service, self._epoch, self._heads, self._compared_version)
+        if evidence != self._evidence:
+            self._evidence, self._loss_reported_at = evidence, None
+        if not evidence:
+            self._compared_version = view.version
+        return evidence
+
     def _build_request(self, drained: bool) -> SuccessionRequest | None:
         if self._service is None:
             return None
@@ -122,7 +156,7 @@ class EpochTracker:
         with self._views.changing:
             others = sorted(view.live_epochs(self._service) - {self._epoch})
             ended = view.superseded_by(self._service, self._epoch)
-            lost = view.receipts_beyond(self._service, self._epoch, self._heads) if drained else []
+            lost = self._find_evidence_of_loss(self._service) if drained else []
         if not (others or ended or lost):
             return None
         return SuccessionRequest(

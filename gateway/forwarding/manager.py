@@ -135,7 +135,9 @@ class UpstreamManager:
         device, yield_to_tap = self._device, self._device.precedence.yield_to_tap
         path, in_thread = device.identity.directory / LOCAL_LEDGER_FILE, device.surroundings.in_thread
         async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self._money_heads) as updater:
-            ledger_sender = Sender(DeviceLogs(device), updater, device.root, Random(), lambda notice: None)
+            logs = DeviceLogs(device)
+            ledger_sender = Sender(logs, updater, device.root, Random(), lambda notice: None)
+            ledger_sender.is_acknowledgement_log = logs.is_acknowledgement_log
             workers = {address: self._create_worker(address, updater) for address in self._backends}
             self.ledger_sender, self.workers = ledger_sender, workers
             try:

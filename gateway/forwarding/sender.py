@@ -15,6 +15,7 @@ import trio
 
 from gateway.forward import Forwarder, LocalHead, MissingRange, SentBatch, Upload
 from gateway.forwarding.acknowledgements import AcknowledgementQueue
+from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from mesh.core.acknowledgement import VerifiedAcknowledgement, decode_acknowledgement, verify_acknowledgement
@@ -39,7 +40,7 @@ class LocalLogs(Protocol):
         ...
 
     async def publish(self, ack: bytes) -> None:
-        """Append an acknowledgement to this device's control log."""
+        """Append an individual acknowledgement to this device's acknowledgement log."""
         ...
 
     def has_check_response(self, response: bytes) -> bool:
@@ -158,6 +159,10 @@ class Sender:
     last_error: str = ""
     author: Callable[[bytes], int | None] = lambda log_id: None
     """Maps a log id to its device's serial, for rate-limiting acknowledgements."""
+    batches: BatchPublisher | None = None
+    """None to publish every acknowledgement individually."""
+    is_acknowledgement_log: Callable[[bytes], bool] = lambda log_id: False
+    """Identifies the control logs that are uploaded last instead of first."""
     _forwarder: Forwarder = field(init=False)
     _acks: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
     _early_acks: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
@@ -212,7 +217,7 @@ class Sender:
             await self._resend_all(heads)
         if self._signer_changed:
             # The ledger file moved to another service with its epoch. That service must acknowledge idle logs too.
-            self._acks_since = self._checks_since = 0
+            self._rewind()
             self._signer_changed = False
         await self._fetch_check_responses()
         await self._fetch_acks()
@@ -226,12 +231,21 @@ class Sender:
         is_new_epoch = self._forwarder.epoch != response.epoch
         if self._forwarder.compared(response) or is_new_epoch:
             # A ledger that was rolled back numbers its changes from an earlier point, whatever its epoch.
-            self._acks_since = self._checks_since = 0
-            self._early_acks.clear()
+            self._rewind()
         if self.epochs is not None:
             self.epochs.on_connected(response)
+        if self.batches is not None:
+            self.batches.on_connected()
         self.reached, self.last_error = True, ""
         self.notify(ServiceConnected(response.epoch))
+
+    def _rewind(self) -> None:
+        """Fetch all statements again, and drop the acknowledgements that are waiting to be published."""
+        self._acks_since = self._checks_since = 0
+        self._early_acks.clear()
+        self._acks.forget()
+        if self.batches is not None:
+            self.batches.forget()
 
     async def _upload_backlog(self, get_heads: Callable[[], list[LocalHead]]) -> list[LocalHead]:
         """Upload until the service has caught up with a snapshot of the heads, and return that snapshot."""
@@ -247,7 +261,7 @@ class Sender:
 
     async def _build_upload(self, missing: list[MissingRange]) -> Upload:
         upload = Upload(bytes_wanted=self._forwarder.pace.bytes_wanted)
-        for gap in self._forwarder.next_to_send(missing, self.local.lane):
+        for gap in self._forwarder.next_to_send(missing, self._upload_priority):
             first_seq = gap.first_seq
             while first_seq <= gap.target.head.seq and not upload.is_full:
                 last_seq = min(gap.target.head.seq, first_seq + (upload.run_entries_max or gap.entries) - 1)
@@ -255,6 +269,9 @@ class Sender:
                 upload.add(SentBatch(gap.target, first_seq, batch))
                 first_seq += batch.count
         return upload
+
+    def _upload_priority(self, log_id: bytes) -> Lane | None:
+        return Lane.TELEMETRY if self.is_acknowledgement_log(log_id) else self.local.lane(log_id)
 
     async def _post(self, upload: Upload, heads: list[LocalHead]) -> None:
         started = self.now()
@@ -324,13 +341,17 @@ class Sender:
             if self.epochs is not None:
                 self.epochs.on_received(verified)
         due = self._acks.pop_due(now, self.author)
-        for data in due:
+        published = await (self._publish_individually(due) if self.batches is None else self.batches.publish(due))
+        if due and self.epochs is not None:
+            self.epochs.on_published(decode_acknowledgement(due[-1]))
+        if published:
+            self.counters.published += published
+            self.notify(AcknowledgementsPublished(published))
+
+    async def _publish_individually(self, acks: list[bytes]) -> int:
+        for data in acks:
             await self.local.publish(data)
-        if due:
-            if self.epochs is not None:
-                self.epochs.on_published(decode_acknowledgement(due[-1]))
-            self.counters.published += len(due)
-            self.notify(AcknowledgementsPublished(len(due)))
+        return len(acks)
 
     def _report_error(self, message: str) -> None:
         """Mark the service unreachable, and notify only if the error has changed."""

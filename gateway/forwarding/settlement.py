@@ -10,6 +10,7 @@ from random import Random
 import trio
 
 from gateway.forward import LocalHead
+from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.sender import Sender, SenderNotice, ServiceConnected
@@ -17,7 +18,9 @@ from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
+from mesh.device.upgrades import UpgradeTracker
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.errors import PeerError, StorageError
 from mesh.ports import BatchSource, Chunk
@@ -39,6 +42,9 @@ class DeviceLogs:
     def lane(self, log_id: bytes) -> Lane | None:
         log = self._device.node.frontier.logs.get(log_id)
         return None if log is None else log.genesis.lane
+
+    def is_acknowledgement_log(self, log_id: bytes) -> bool:
+        return is_acknowledgement_log(self._device.node.frontier.logs[log_id].genesis)
 
     async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
         await self._device.precedence.yield_to_tap()
@@ -67,6 +73,9 @@ class DeviceLogs:
             is_known = view.is_redundant(decode_acknowledgement(ack)) if self._sells else view.contains(ack)
         if not is_known:
             await self._device.append(Lane.CONTROL, Kind.RECEIPT, ack)
+
+    async def publish_batch(self, batch: bytes) -> None:
+        await self._device.append(Lane.CONTROL, Kind.ACK_BATCH, batch)
 
     def has_check_response(self, response: bytes) -> bool:
         return self._device.views.checks.holds(response)
@@ -98,13 +107,23 @@ async def open_sender(
     publish = partial(device.append, Lane.CONTROL, Kind.SUCCESSION)
     epochs = EpochTracker(device.views, device.root, client.succession, publish, trio.current_time)
     relay = FiscalAckRelay(device, client, notify)
-    # The rng is only for retry jitter.
+    logs, upgrades = DeviceLogs(device), UpgradeTracker(device.node.frontier.logs, device.trust.revocations)
+    batches = BatchPublisher(device.views, device.root, client, logs, upgrades.outdated, trio.current_time)
     sender = Sender(
-        DeviceLogs(device), client, device.root, Random(), on_notice, after_round=relay.poll_if_due, epochs=epochs
+        logs,
+        client,
+        device.root,
+        Random(),  # Only for retry jitter.
+        on_notice,
+        after_round=relay.poll_if_due,
+        epochs=epochs,
+        author=device.trust.author,
+        batches=batches,
+        is_acknowledgement_log=logs.is_acknowledgement_log,
     )
-    sender.author = device.trust.author
     device.uplinks.append(sender)
     device.alerts.add_source(lambda: [Alert("settlement", text)] if (text := epochs.warning()) else [])
+    device.alerts.add_source(lambda: [Alert("acknowledgements", *warning) for warning in batches.warnings()])
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)

@@ -11,7 +11,13 @@ from contextlib import suppress
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import SuccessionRequest
 from mesh.core.acknowledgement import verify_acknowledgement
-from mesh.core.certificate import DeviceCertificate
+from mesh.core.acknowledgement_batch import (
+    AcknowledgementBatch,
+    BadAcknowledgementBatch,
+    batch_of_one,
+    verify_acknowledgement_batch,
+)
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
 
@@ -52,8 +58,16 @@ class SuccessionHandler:
 
     def _proves_loss(self, data: bytes) -> bool:
         with suppress(PeerError):
-            ack = verify_acknowledgement(data, self._ledger.root).receipt
-            if (ack.certificate, ack.store_epoch) == (self._certificate.der, self._ledger.epoch):
-                stored = [head.seq for log in self._ledger.heads() if log.log_id == ack.log_id for head in log.heads]
-                return ack.head_seq > max(stored, default=-1)
+            claim = _verify_as_batch(data, self._ledger.root)
+            if (claim.certificate, claim.store_epoch) == (self._certificate.der, self._ledger.epoch):
+                stored = self._ledger.highest_heads(head.log_id for head in claim.heads)
+                stored_seqs = {head.log_id: head.head_seq for head in stored}
+                return any(head.head_seq > stored_seqs.get(head.log_id, -1) for head in claim.heads)
         return False
+
+
+def _verify_as_batch(data: bytes, root: VenueRoot) -> AcknowledgementBatch:
+    """Verify an acknowledgement in either format, or raise `PeerError`."""
+    with suppress(BadAcknowledgementBatch):
+        return verify_acknowledgement_batch(data, root).batch
+    return batch_of_one(verify_acknowledgement(data, root).receipt)

@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.settlement.ledger import LogContext
 from gateway.settlement.rows import ForkedRow, HeadRow, LedgerDamaged, LedgerRows, LogRow, RevocationRow
+from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Position, decode_entry
@@ -78,6 +79,10 @@ class LedgerLog:
     def listed_heads(self) -> list[BranchHead]:
         """The heads that fit in a response, by position. The newest may have been admitted for a cutoff."""
         return sorted(self.heads[-BRANCHES_PER_LOG_MAX:], key=lambda head: head.position)
+
+    def highest_head(self) -> AcknowledgedHead:
+        head = max(self.heads, key=lambda head: head.position.seq)
+        return AcknowledgedHead(self.log_id, head.position.seq, None if self.is_forked else head.sum_minor)
 
     def head_at(self, entry_id: bytes) -> BranchHead | None:
         return next((head for head in self.heads if head.position.id == entry_id), None)

@@ -4,6 +4,7 @@
 |---|---|
 | ``POST /v1/runs`` | CBOR, after the commit: a result per batch, and signed acknowledgements |
 | ``POST /v1/succession`` | the signed statement of which epochs are superseded |
+| ``POST /v1/acknowledgements`` | one signed acknowledgement batch for the listed logs |
 | ``GET /v1/heads`` | CBOR: the heads of all logs |
 | ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
 | ``GET /v1/checks?since=N`` | CBOR: signed online check responses |
@@ -35,6 +36,7 @@ from gateway.settlement.rows import OrderRow
 from gateway.settlement.stock import ShopOrderRequest
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
 from mesh.core.fiscal_mark import sign_mark
@@ -96,7 +98,7 @@ class SettlementService:
         if peer.serial in self.revoked:
             return error_response(HTTPStatus.FORBIDDEN, revoked_message(peer))
         match request.method, request.path:
-            case "POST", "/v1/runs" | "/v1/succession":
+            case "POST", "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
                 return await self._post(request, peer)
             case "GET", "/v1/heads":
                 heads = await self._in_thread(self._ledger.heads)
@@ -111,7 +113,7 @@ class SettlementService:
                 return await self._get_fiscal_acks(request, self._fiscal_acks)
             case "GET", "/v1/ledger" | "/v1/status":
                 return await self._report(request.path)
-            case _, "/v1/runs" | "/v1/succession":
+            case _, "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
                 return method_not_allowed(request, "POST")
             case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
                 return method_not_allowed(request, "GET, HEAD")
@@ -154,6 +156,8 @@ class SettlementService:
             )
         if request.path == "/v1/succession":
             return await self._post_succession(request)
+        if request.path == "/v1/acknowledgements":
+            return await self._post_batch_request(request)
         return await self._post_upload(request, peer)
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
@@ -191,6 +195,14 @@ class SettlementService:
             return error_response(HTTPStatus.CONFLICT, str(error))
         signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
         return Response(HTTPStatus.OK, "application/octet-stream", signed)
+
+    async def _post_batch_request(self, request: Request) -> Response:
+        try:
+            log_ids = api.decode_batch_request(request.body)
+        except PeerError as error:
+            return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
+        batch = await self.read(lambda ledger: build_batch(ledger, log_ids, self._certificate.der))
+        return Response(HTTPStatus.OK, "application/octet-stream", sign_acknowledgement_batch(self._signer.sign, batch))
 
     async def _get_acks(self, request: Request) -> Response:
         since = _parse_since(request)
@@ -275,6 +287,10 @@ def build_acknowledgement(state: HeadState, epoch: bytes, certificate: bytes) ->
         epoch,
         certificate,
     )
+
+
+def build_batch(ledger: VenueLedger, log_ids: Sequence[bytes], certificate: bytes) -> AcknowledgementBatch:
+    return AcknowledgementBatch(ledger.highest_heads(log_ids), ledger.epoch, certificate)
 
 
 def sign_decision(sign: SignStatement, check: CheckRow, certificate: bytes) -> bytes:

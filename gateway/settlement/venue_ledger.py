@@ -18,6 +18,7 @@ from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow, RulesR
 from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest
 from gateway.settlement.usage import heads_that_fit
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
+from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry, entry_id
 from mesh.core.kinds import Kind, Lane
@@ -167,6 +168,11 @@ class VenueLedger:
         """Return the data to acknowledge for these logs, omitting unknown ones."""
         logs = (self._logs.by_id.get(log_id) for log_id in dict.fromkeys(log_ids))
         return [state for log in logs if log is not None for state in self._head_states(log)]
+
+    def highest_heads(self, log_ids: Iterable[bytes]) -> tuple[AcknowledgedHead, ...]:
+        """Return the highest head of each of these logs, by log id, omitting unknown ones. Does not read the disk."""
+        logs = (self._logs.by_id.get(log_id) for log_id in sorted(set(log_ids)))
+        return tuple(log.highest_head() for log in logs if log is not None)
 
     def changes(self, since: int, heads_max: int) -> results.HeadChanges:
         """Return the heads of logs changed after the cursor `since` (0 for all), oldest change first."""

@@ -105,6 +105,11 @@ class SettlementClient:
         """Fetch acknowledgements of the logs that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/receipts?since={since}")).body)
 
+    async def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes | None:
+        """Return the service's signed batch for these logs, or None if the service is too old to sign one."""
+        response = await self._exchange("POST", "/v1/acknowledgements", settlement_api.encode_batch_request(log_ids))
+        return None if response.status == HTTPStatus.NOT_FOUND else self._raise_for_status(response).body
+
     async def checks(self, since: int) -> settlement_api.StatementPage:
         """Fetch the online check responses that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/checks?since={since}")).body)

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from mesh.core.acknowledgement import COUNT_MAX, STORE_EPOCH_BYTES
+from mesh.core.acknowledgement import COUNT_MAX, STORE_EPOCH_BYTES, Acknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
 from mesh.core.entry import LOG_ID_BYTES
@@ -75,6 +75,13 @@ def verify_acknowledgement_batch(data: bytes, root: VenueRoot) -> VerifiedAcknow
     batch = decode_acknowledgement_batch(data)
     signer = verify_service_statement(data, batch.certificate, Domain.ACK_BATCH, root)
     return VerifiedAcknowledgementBatch(batch, signer, data)
+
+
+def batch_of_one(ack: Acknowledgement) -> AcknowledgementBatch:
+    """Return what an individual acknowledgement states, in the form of a batch."""
+    sum_minor = ack.sum_minor if ack.count == ack.head_seq + 1 else None
+    head = AcknowledgedHead(ack.log_id, ack.head_seq, sum_minor)
+    return AcknowledgementBatch((head,), ack.store_epoch, ack.certificate)
 
 
 def _parse(fields: list[Value]) -> AcknowledgementBatch:

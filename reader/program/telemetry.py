@@ -23,6 +23,7 @@ from mesh.limits import (
     REOPENING_LOGS_MAX,
 )
 from mesh.shell.devices.device import Device
+from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.views.monitoring.shutdowns import StoppedReader
 from reader.orders.intent import OpenIntent
@@ -70,11 +71,12 @@ def unfinished_taps(open_intents: Sequence[OpenIntent]) -> list[UnfinishedTap]:
 async def announce_opening(device: Device) -> None:
     """Open a control log if the reader is new or had closed, so that the venue counts it as open.
 
-    A restart after a crash writes nothing: the reader still counts as open.
+    A restart after a crash writes nothing, unless the software was upgraded: the reader still counts as open.
     """
     counts_as_open = bool(device.own_logs) and _last_closing(device) is None
     if not counts_as_open and len(device.usage(Lane.CONTROL).logs) < REOPENING_LOGS_MAX:
         await device.open_lane(Lane.CONTROL)
+    await announce_upgrade(device)
     await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
 
 

@@ -32,11 +32,12 @@ from typing import Any, Final
 import click
 import trio
 
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.notices import DeviceNotice
+from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import watch_bootstrap_spool
 from mesh.shell.service.device_directory import DeviceDirectory
@@ -244,6 +245,8 @@ async def _run(
             )
         _choose_zone(device, options.zone, output)
         await prepare(device, output)
+        if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
+            await announce_upgrade(device)
         network = Network(
             device, options.settings(zone_bound=zone_bound), lambda text: output.emit("note", text, text=text)
         )

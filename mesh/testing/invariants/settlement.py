@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 from mesh.entries.tap_body import decode_tap
 from mesh.replication.frontier import Segment
 from mesh.testing.venue_sim.device import SimDevice
@@ -102,5 +103,5 @@ def _published_acknowledgements(gateway: SimDevice) -> Iterator[bytes]:
     for log in own.logs():
         for data in own.read_entries(log.log_id, Segment(0, 0, log.branches[0].head.seq)):
             entry = decode_entry(data)
-            if entry.kind == Kind.RECEIPT:
+            if entry.kind in ACKNOWLEDGEMENT_KINDS:
                 yield entry.body

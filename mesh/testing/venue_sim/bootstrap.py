@@ -8,6 +8,7 @@ from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_b
 from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import LogFlag, flagged_nonce
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.device.writing import write_batches
 from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
@@ -27,7 +28,9 @@ class BootstrapLog:
     ) -> None:
         self._office = office
         self.entries: list[bytes] = []
-        nonce = derive_seed(office.certificate.serial, "starter")[:NONCE_BYTES]
+        nonce = flagged_nonce(
+            LogFlag.READS_ACK_BATCHES, derive_seed(office.certificate.serial, "starter")[:NONCE_BYTES]
+        )
         self.log_id = b""
         genesis = self._append(Kind.GENESIS, encode_genesis(office.certificate.der, nonce, Lane.CONTROL, ()))
         self.log_id = entry_id(genesis)[:LOG_ID_BYTES]

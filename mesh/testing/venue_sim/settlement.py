@@ -10,7 +10,7 @@ import hashlib
 import random
 import shutil
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
@@ -19,21 +19,25 @@ from typing import Final
 
 from gateway import settlement_api
 from gateway.forward import LocalHead
+from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.sender import ServiceUnreachable as UnreachableNotice
 from gateway.settlement.backups import back_up
 from gateway.settlement.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.results import HeadState
-from gateway.settlement.service import build_acknowledgement, find_bad_signatures, sign_decision
+from gateway.settlement.service import build_acknowledgement, build_batch, find_bad_signatures, sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import split_batch
 from mesh.core.entry import SIGNATURE_BYTES, decode_entry
 from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.online_check import CheckVerdict
 from mesh.core.succession import sign_succession
 from mesh.device.chunks import read_chunk
+from mesh.device.upgrades import UpgradeTracker
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError, StorageError
@@ -86,7 +90,7 @@ class SimSettlementService:
         self.allowed: set[bytes] = set()
         """Hashes of the wristband records for which an online check returned ALLOWED."""
         self.signed: set[bytes] = set()
-        """SHA-256 of each acknowledgement that the service has signed."""
+        """SHA-256 of each acknowledgement and batch that the service has signed."""
         self.forgeries: deque[Forgery] = deque()
         """Forgeries to inject into the next responses, one per response."""
         if self._vfs is not None:
@@ -203,6 +207,12 @@ class SimSettlementService:
         changes = ledger.changes(since, ACKS_PER_RESPONSE_MAX)
         return settlement_api.StatementPage(ledger.epoch, changes.next_since, changes.more, self._sign(changes.heads))
 
+    def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes:
+        batch = build_batch(self._ledger(), log_ids, self.enrolled.certificate.der)
+        signed = sign_acknowledgement_batch(self.enrolled.sign, batch)
+        self.signed.add(hashlib.sha256(signed).digest())
+        return signed
+
     def checks(self, since: int) -> settlement_api.StatementPage:
         ledger = self._ledger()
         page = ledger.answered(since, ACKS_PER_RESPONSE_MAX)
@@ -293,7 +303,13 @@ class SimGateway:
         uplink, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
         epochs = EpochTracker(process.views, process.root, uplink.succession, publish, lambda: self._clock.now)
         self.sender = Sender(self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, epochs=epochs)
+        outdated = UpgradeTracker(process.node.frontier.logs, process.views.trust.revocations).outdated
+        self.sender.batches = BatchPublisher(process.views, process.root, uplink, self, outdated, self.sender.now)
+        self.sender.is_acknowledgement_log = self._is_acknowledgement_log
         self._round()
+
+    def _is_acknowledgement_log(self, log_id: bytes) -> bool:
+        return is_acknowledgement_log(self._process.node.frontier.logs[log_id].genesis)
 
     def _round(self) -> None:
         run_coroutine(self.sender.run_round(), lambda: self._process.alive, self._wait)
@@ -353,6 +369,9 @@ class SimGateway:
     async def publish(self, ack: bytes) -> None:
         await self._append(Kind.RECEIPT, ack)
 
+    async def publish_batch(self, batch: bytes) -> None:
+        await self._append(Kind.ACK_BATCH, batch)
+
     def has_check_response(self, response: bytes) -> bool:
         return self._process.views.checks.holds(response)
 
@@ -386,6 +405,12 @@ class SimUplink:
     async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         await self._gateway.cross_uplink()
         response = self._settlement.succession(request)
+        await self._gateway.cross_uplink()
+        return response
+
+    async def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes:
+        await self._gateway.cross_uplink()
+        response = self._settlement.acknowledgement_batch(log_ids)
         await self._gateway.cross_uplink()
         return response
 

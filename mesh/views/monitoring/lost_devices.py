@@ -19,10 +19,17 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
+from mesh.core.acknowledgement import decode_acknowledgement, verify_acknowledgement
+from mesh.core.acknowledgement_batch import (
+    AcknowledgedHead,
+    batch_of_one,
+    decode_acknowledgement_batch,
+    verify_acknowledgement_batch,
+)
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.tap_body import decode_abort, decode_taps
 from mesh.entries.tap_validation import LogAuthor, TapRejection, author_of, validate_taps
@@ -137,7 +144,8 @@ class RecoveryView:
         """For each record that no stored tap wrote, by hash prefix: the bytes as read, and the tap that read them."""
         self._aborted: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The log keys of the devices that aborted a record, by its hash prefix."""
-        self._acknowledgements: defaultdict[bytes, list[tuple[Acknowledgement, bytes]]] = defaultdict(list)
+        self._acknowledgements: defaultdict[bytes, list[tuple[AcknowledgedHead, int, bytes]]] = defaultdict(list)
+        """By log: each unverified head, with the kind and body of the entry that states it."""
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
@@ -162,7 +170,7 @@ class RecoveryView:
                         self._fold_abort(fields[BODY], log.author)
             case Lane.CONTROL:
                 for fields in run.fields:
-                    if fields[KIND] == Kind.RECEIPT:
+                    if fields[KIND] in ACKNOWLEDGEMENT_KINDS:
                         self._fold_acknowledgement(fields)
             case Lane.TELEMETRY:
                 pass
@@ -189,11 +197,17 @@ class RecoveryView:
             return
 
     def _fold_acknowledgement(self, fields: Fields) -> None:
+        kind, body = fields[KIND], fields[BODY]
         try:
-            acknowledgement = decode_acknowledgement(fields[BODY])
+            batch = (
+                batch_of_one(decode_acknowledgement(body))
+                if kind == Kind.RECEIPT
+                else decode_acknowledgement_batch(body)
+            )
         except PeerError:
             return
-        self._acknowledgements[acknowledgement.log_id].append((acknowledgement, fields[BODY]))
+        for head in batch.heads:
+            self._acknowledgements[head.log_id].append((head, kind, body))
 
     # -- Queries ---------------------------------------------------------------------------------------------------
 
@@ -323,13 +337,14 @@ class RecoveryView:
                     if self._serial(log_id) in (None, serial):
                         yield serial, log_id, cutoff.seq
 
-    def _best_acknowledgement(self, log_id: bytes) -> Acknowledgement | None:
+    def _best_acknowledgement(self, log_id: bytes) -> AcknowledgedHead | None:
         """Return the log's highest valid acknowledgement from an unrevoked settlement service."""
-        for acknowledgement, data in sorted(
-            self._acknowledgements.get(log_id, ()), key=lambda item: (-item[0].head_seq, item[1])
+        for acknowledgement, kind, data in sorted(
+            self._acknowledgements.get(log_id, ()), key=lambda item: (-item[0].head_seq, item[2])
         ):
+            verify = verify_acknowledgement if kind == Kind.RECEIPT else verify_acknowledgement_batch
             try:
-                signer = verify_acknowledgement(data, self._root).signer
+                signer = verify(data, self._root).signer
             except PeerError:
                 continue
             if signer.serial not in self._wristbands.trust.revocations:
@@ -348,7 +363,7 @@ class RecoveryView:
     def _missing_sales(self, log_id: bytes, known_to: int) -> int | None:
         """Return acknowledged minus stored sales, if the acknowledgement covers the whole log and it never forked."""
         acknowledgement = self._best_acknowledgement(log_id)
-        if acknowledgement is None or acknowledgement.head_seq != known_to or acknowledgement.count != known_to + 1:
+        if acknowledgement is None or acknowledgement.head_seq != known_to or acknowledgement.sum_minor is None:
             return None
         (number,) = (number for number, known in self._wristbands.log_ids().items() if known == log_id)
         signs = {Operation.SALE: 1, Operation.VOID: -1}

@@ -1,71 +1,61 @@
-"""Track which entries are settled, from the settlement service's signed acknowledgements (RECEIPT entries).
+"""Track which entries are settled, from the settlement service's signed acknowledgements (RECEIPT and ACK_BATCH).
 
 * An acknowledgement is valid once it is verified against the venue's root, whichever log carried it.
 * It belongs to one epoch of one service's ledger, and a restore begins a new epoch. An epoch is *live* until its own
   service supersedes it (:mod:`mesh.core.succession`) or the venue revokes that service.
 * An entry is settled when every live epoch has acknowledged it. Entries lost in a restore therefore become unsettled
   as soon as the new epoch is known, and the settled prefix of a log can shrink.
-* Acknowledgements of this device's own logs are verified on arrival. For other logs, the newest one from each carrying
-  log waits for :meth:`AcknowledgementsView.verify_next`, so that taps and start-up never wait for a whole venue's
-  signatures. A forgery therefore displaces nothing that another log carried.
+* Batches, and individual acknowledgements of this device's own logs, are verified on arrival. For other logs, the
+  newest individual one from each carrying log waits for :meth:`AcknowledgementsView.verify_next`, so that taps never
+  wait for a whole venue's signatures. A forgery therefore displaces nothing that another log carried.
 
-Known epochs, superseded epochs and revocations are grow-only sets, so arrival order does not matter.
+Known epochs, superseded epochs and revocations are grow-only sets, so arrival order does not matter. All state is kept
+in tables, and only the services and their epochs are read at start-up.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, TypeAlias
 
 from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
-from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.acknowledgement_batch import decode_acknowledgement_batch
+from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.core.settlement_signature import verify_service_statement
+from mesh.core.signing import Domain
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Tables
+from mesh.views.settlement.acknowledged_heads import AcknowledgedHeads
+from mesh.views.tables import Table, Tables
 
+_SERVICE_KEY_BYTES: Final = 16
+_LIVE: Final = b""
 
-class _SignedHead(NamedTuple):
-    head_seq: int
-    data: bytes
+_Unverified: TypeAlias = dict[bytes, tuple[int, bytes]]
+"""The seq and encoding of one log's newest unverified acknowledgements, by epoch key and carrier."""
 
 
 @dataclass(eq=False, slots=True)
 class _Service:
-    """The verified statements of one settlement service."""
+    """One settlement service and its epochs. `key` is a digest of its certificate."""
 
     certificate: DeviceCertificate
-    live: dict[bytes, dict[bytes, _SignedHead]] = field(default_factory=dict)
-    """The highest acknowledgement, by epoch and log."""
+    key: bytes
+    live: dict[bytes, bytes] = field(default_factory=dict)
+    """The epoch key of each live epoch: the service's key, followed by the epoch."""
     superseded: dict[bytes, bytes] = field(default_factory=dict)
     """The succession that ended each epoch."""
 
-    def acknowledged(self, epoch: bytes, log_id: bytes) -> int:
-        ack = self.live[epoch].get(log_id)
-        return -1 if ack is None else ack.head_seq
-
-    def is_new(self, epoch: bytes, log_id: bytes, head_seq: int) -> bool:
-        if epoch in self.live:
-            return head_seq > self.acknowledged(epoch, log_id)
-        return epoch not in self.superseded
-
-    def settled_seq(self, log_id: bytes) -> int:
-        seqs = []
-        for acks in self.live.values():
-            if log_id not in acks:
-                return -1
-            seqs.append(acks[log_id].head_seq)
-        # No live epoch: two epochs superseded each other, and the service has yet to announce its next one.
-        return min(seqs, default=-1)
-
 
 class AcknowledgementsView:
-    """The RECEIPT and SUCCESSION entries. `own_logs` is not copied, so the caller can add to it later."""
+    """The RECEIPT, ACK_BATCH and SUCCESSION entries. `own_logs` is not copied, so the caller can add to it later."""
 
     def __init__(
         self,
@@ -74,40 +64,86 @@ class AcknowledgementsView:
         trust: TrustView | None = None,
         tables: Tables | None = None,
     ) -> None:
-        self._tables = Tables() if tables is None else tables
+        tables = Tables() if tables is None else tables
         self._root = root
         self._own_logs = own_logs
         self._trust = TrustView() if trust is None else trust
+        self._heads = AcknowledgedHeads(tables)
+        self._certificates: Table[bytes] = tables.open("ack services")
+        self._epochs: Table[bytes] = tables.open("ack epochs")
+        """By epoch key: `_LIVE`, or the succession that ended the epoch."""
+        self._unverified: Table[_Unverified] = tables.open("ack unverified")
+        self._unverified_logs = dict.fromkeys(self._unverified)
         self._services: dict[bytes, _Service] = {}
         """By DER certificate."""
-        self._unverified: dict[bytes, dict[tuple[bytes, _Service, bytes], _SignedHead]] = {}
-        """By log, then by carrier, service and epoch."""
         self._own_progress = 0
+        self.batch_count = 0
+        """The number of batches that have told this process something new."""
+        self._restore_services()
+
+    def _restore_services(self) -> None:
+        services = {
+            key: _Service(parse_device_certificate(der, self._root), key) for key, der in self._certificates.items()
+        }
+        self._services = {service.certificate.der: service for service in services.values()}
+        for epoch_key, succession in self._epochs.items():
+            service, epoch = services[epoch_key[:_SERVICE_KEY_BYTES]], epoch_key[_SERVICE_KEY_BYTES:]
+            if succession == _LIVE:
+                service.live[epoch] = epoch_key
+            else:
+                service.superseded[epoch] = succession
+
+    # -- Folding ---------------------------------------------------------------------------------------------------
 
     def fold_entries(self, batch: EntryBatch, genesis: Genesis) -> None:
-        """Add a batch of a control or telemetry log."""
-        if genesis.lane is Lane.CONTROL:
-            for _, _, _, _, _, kind, body in batch.fields:
-                if kind == Kind.RECEIPT:
-                    self.fold(body, carrier=batch.log_id)
-                elif kind == Kind.SUCCESSION:
-                    self.fold_succession(body)
+        """Add consecutive entries of a log. Only those of a control log have an effect."""
+        if genesis.lane is not Lane.CONTROL:
+            return
+        ack_batches = []
+        for _, _, _, _, _, kind, body in batch.fields:
+            if kind == Kind.RECEIPT:
+                self.fold(body, carrier=batch.log_id)
+            elif kind == Kind.ACK_BATCH:
+                ack_batches.append(body)
+            elif kind == Kind.SUCCESSION:
+                self.fold_succession(body)
+        # Newest first: most of the older ones then add nothing, and need no verification.
+        for body in reversed(ack_batches):
+            self.fold_batch(body)
 
     def fold(self, body: bytes, carrier: bytes = b"") -> None:
-        """Add an acknowledgement found in the log `carrier`. An invalid one is ignored."""
+        """Add an individual acknowledgement found in the log `carrier`. An invalid one is ignored."""
         try:
             ack = decode_acknowledgement(body)
         except PeerError:
             return
-        service, epoch = self._services.get(ack.certificate), ack.store_epoch
-        if service is not None and not service.is_new(epoch, ack.log_id, ack.head_seq):
+        if not self._is_new(ack):
             return
-        if service is None or epoch not in service.live or ack.log_id in self._own_logs:
+        epoch_key = self._live_key(ack.certificate, ack.store_epoch)
+        if epoch_key is None or ack.log_id in self._own_logs:
             self._verify_and_add(body)
             return
-        waiting, key = self._unverified.setdefault(ack.log_id, {}), (carrier, service, epoch)
-        if key not in waiting or waiting[key].head_seq < ack.head_seq:
-            waiting[key] = _SignedHead(ack.head_seq, body)
+        waiting, key = self._unverified.edit(ack.log_id, dict), epoch_key + carrier
+        self._unverified_logs[ack.log_id] = None
+        if key not in waiting or waiting[key][0] < ack.head_seq:
+            waiting[key] = ack.head_seq, body
+
+    def fold_batch(self, body: bytes) -> None:
+        """Add an acknowledgement batch. An invalid one is ignored."""
+        with suppress(PeerError):
+            batch = decode_acknowledgement_batch(body)
+            if self._has_ended(batch.certificate, batch.store_epoch):
+                return
+            known_key = self._live_key(batch.certificate, batch.store_epoch)
+            higher = batch.heads if known_key is None else self._heads.higher(known_key, batch.heads)
+            if known_key is not None and not higher:
+                return
+            signer = verify_service_statement(body, batch.certificate, Domain.ACK_BATCH, self._root)
+            epoch_key = self._add_live_epoch(self._service(signer), batch.store_epoch)
+            for log_id, seq, _ in higher:
+                self._count_progress(epoch_key, log_id, seq)
+            self._heads.add_batch(epoch_key, higher, body)
+            self.batch_count += 1
 
     def fold_succession(self, body: bytes) -> None:
         """Add an epoch succession. An invalid statement is ignored."""
@@ -116,25 +152,55 @@ class AcknowledgementsView:
         except PeerError:
             return
         service = self._service(succession.signer)
+        ended = tuple(service.live.pop(epoch) for epoch in succession.superseded if epoch in service.live)
+        if ended:
+            self._heads.drop_epochs(ended)
         for epoch in succession.superseded:
-            service.superseded.setdefault(epoch, body)
-            service.live.pop(epoch, None)
+            self._epochs[service.key + epoch] = service.superseded.setdefault(epoch, body)
         if succession.epoch not in service.superseded:
-            service.live.setdefault(succession.epoch, {})
+            self._add_live_epoch(service, succession.epoch)
 
     def verify_next(self) -> bool:
         """Verify one log's pending acknowledgements, in about 100 microseconds. Return False if there were none."""
-        if not self._unverified:
+        if not self._unverified_logs:
             return False
-        self.verify(next(iter(self._unverified)))
+        self.verify(next(iter(self._unverified_logs)))
         return True
 
     def verify(self, log_id: bytes) -> None:
         """Verify the pending acknowledgements of this log."""
-        waiting = self._unverified.pop(log_id, {})
-        for (_, service, epoch), ack in sorted(waiting.items(), key=lambda item: -item[1].head_seq):
-            if service.is_new(epoch, log_id, ack.head_seq):
-                self._verify_and_add(ack.data)
+        if log_id not in self._unverified_logs:
+            return
+        del self._unverified_logs[log_id]
+        for _, body in sorted((self._unverified.pop(log_id) or {}).values(), key=lambda claim: -claim[0]):
+            if self._is_new(decode_acknowledgement(body)):
+                self._verify_and_add(body)
+
+    def _verify_and_add(self, body: bytes) -> None:
+        with suppress(PeerError):
+            verified = verify_acknowledgement(body, self._root)
+            ack = verified.receipt
+            epoch_key = self._add_live_epoch(self._service(verified.signer), ack.store_epoch)
+            self._count_progress(epoch_key, ack.log_id, ack.head_seq)
+            self._heads.add_individual(epoch_key, ack.log_id, ack.head_seq, body)
+
+    def _count_progress(self, epoch_key: bytes, log_id: bytes, seq: int) -> None:
+        if log_id in self._own_logs and seq > max(0, self._heads.seq(epoch_key, log_id)):
+            self._own_progress += 1
+
+    def _service(self, certificate: DeviceCertificate) -> _Service:
+        if certificate.der not in self._services:
+            key = hashlib.sha256(certificate.der).digest()[:_SERVICE_KEY_BYTES]
+            self._services[certificate.der], self._certificates[key] = _Service(certificate, key), certificate.der
+        return self._services[certificate.der]
+
+    def _add_live_epoch(self, service: _Service, epoch: bytes) -> bytes:
+        if epoch not in service.live:
+            service.live[epoch] = service.key + epoch
+            self._epochs[service.key + epoch] = _LIVE
+        return service.live[epoch]
+
+    # -- Queries ---------------------------------------------------------------------------------------------------
 
     def covers(self, log_id: bytes, seq: int) -> bool:
         """Return whether this entry is settled, by the acknowledgements verified so far."""
@@ -142,31 +208,36 @@ class AcknowledgementsView:
 
     def safe_seq(self, log_id: bytes) -> int:
         """Return the seq of the log's last settled entry, or -1."""
-        return min((service.settled_seq(log_id) for service in self._trusted()), default=-1)
+        return min((self._settled_seq(service, log_id) for service in self._trusted()), default=-1)
 
     @property
     def own_progress(self) -> int:
         """A counter that rises whenever a service acknowledges more of this device's own logs."""
         return self._own_progress
 
+    def is_covered(self, ack: Acknowledgement) -> bool:
+        """Return whether the acknowledgement's epoch has ended, or has acknowledged as much in either format."""
+        if self.is_redundant(ack):
+            return True
+        epoch_key = self._live_key(ack.certificate, ack.store_epoch)
+        return epoch_key is not None and self._heads.seq(epoch_key, ack.log_id) >= ack.head_seq
+
     def is_redundant(self, receipt: Acknowledgement) -> bool:
-        """Return whether the acknowledgement's epoch has ended, or is known to have acknowledged at least as much."""
+        """Like :meth:`is_covered`, but as a released device sees it: without batches."""
         self.verify(receipt.log_id)
-        service = self._services.get(receipt.certificate)
-        return service is not None and not service.is_new(receipt.store_epoch, receipt.log_id, receipt.head_seq)
+        return not self._is_new(receipt)
 
     def contains(self, body: bytes) -> bool:
-        """Return whether exactly this acknowledgement is the highest known one of its log and epoch."""
+        """Return whether exactly this acknowledgement is the highest individual one of its log and epoch."""
         ack = decode_acknowledgement(body)
         self.verify(ack.log_id)
-        service = self._services.get(ack.certificate)
-        known = None if service is None else service.live.get(ack.store_epoch, {}).get(ack.log_id)
-        return known is not None and known.data == body
+        epoch_key = self._live_key(ack.certificate, ack.store_epoch)
+        return epoch_key is not None and self._heads.individual(epoch_key, ack.log_id)[1] == body
 
     def awaited_services(self, log_id: bytes, seq: int) -> list[DeviceCertificate]:
         """Return the services whose acknowledgement of this entry is missing."""
         self.verify(log_id)
-        return [service.certificate for service in self._trusted() if service.settled_seq(log_id) < seq]
+        return [service.certificate for service in self._trusted() if self._settled_seq(service, log_id) < seq]
 
     def live_epochs(self, signer: DeviceCertificate) -> frozenset[bytes]:
         """Return the known epochs that this service has not superseded."""
@@ -178,27 +249,42 @@ class AcknowledgementsView:
         service = self._services.get(signer.der)
         return None if service is None else service.superseded.get(epoch)
 
-    def receipts_beyond(self, signer: DeviceCertificate, epoch: bytes, heads: Mapping[bytes, int]) -> list[bytes]:
-        """Return the epoch's signed acknowledgements that cover more than `heads`, the last seq of each log."""
-        service = self._services.get(signer.der)
-        if service is None:
+    def receipts_beyond(
+        self, signer: DeviceCertificate, epoch: bytes, heads: Mapping[bytes, int], since: int | None = None
+    ) -> list[bytes]:
+        """Return the epoch's verified statements that cover more than `heads`, the last seq of each log.
+
+        With `since`, an earlier value of :attr:`version`, only the logs acknowledged after that are considered.
+        """
+        key = self._live_key(signer.der, epoch)
+        if key is None:
             return []
-        for log_id, waiting in list(self._unverified.items()):
-            if any(ack.head_seq > heads.get(log_id, -1) for ack in waiting.values()):
-                self.verify(log_id)
-        acks = service.live.get(epoch, {})
-        return [ack.data for log_id, ack in acks.items() if ack.head_seq > heads.get(log_id, -1)]
+        log_ids = sorted(self._heads.log_ids()) if since is None else self._heads.changed_since(since)
+        beyond = (log_id for log_id in log_ids if self._heads.seq(key, log_id) > heads.get(log_id, -1))
+        return list(dict.fromkeys(self._heads.proof(key, log_id) for log_id in beyond))
 
-    def _verify_and_add(self, body: bytes) -> None:
-        with suppress(PeerError):
-            verified = verify_acknowledgement(body, self._root)
-            ack, service = verified.receipt, self._service(verified.signer)
-            service.live.setdefault(ack.store_epoch, {})[ack.log_id] = _SignedHead(ack.head_seq, body)
-            if ack.log_id in self._own_logs and ack.head_seq > 0:
-                self._own_progress += 1
+    @property
+    def version(self) -> int:
+        """A counter that rises with each verified acknowledgement of a log. It begins at 0 in each process."""
+        return self._heads.version
 
-    def _service(self, certificate: DeviceCertificate) -> _Service:
-        return self._services.setdefault(certificate.der, _Service(certificate))
+    def _live_key(self, certificate: bytes, epoch: bytes) -> bytes | None:
+        service = self._services.get(certificate)
+        return None if service is None else service.live.get(epoch)
+
+    def _has_ended(self, certificate: bytes, epoch: bytes) -> bool:
+        service = self._services.get(certificate)
+        return service is not None and epoch in service.superseded
+
+    def _is_new(self, ack: Acknowledgement) -> bool:
+        epoch_key = self._live_key(ack.certificate, ack.store_epoch)
+        if epoch_key is None:
+            return not self._has_ended(ack.certificate, ack.store_epoch)
+        return ack.head_seq > self._heads.individual(epoch_key, ack.log_id)[0]
+
+    def _settled_seq(self, service: _Service, log_id: bytes) -> int:
+        # No live epoch: two epochs superseded each other, and the service has yet to announce its next one.
+        return min((self._heads.seq(epoch_key, log_id) for epoch_key in service.live.values()), default=-1)
 
     def _trusted(self) -> Iterator[_Service]:
         revoked = self._trust.revocations
