@@ -91,6 +91,8 @@ class Genesis:
     known_heads: tuple[KnownHead, ...]
     entry: bytes
     """The raw entry. Proofs about the log include it to identify the author."""
+    time_ms: int = 0
+    """When the log was opened, by its author's clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +171,8 @@ def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
         raise BadGenesis(f"lane {lane} is not known here")
     if len(heads) > KNOWN_HEADS_MAX:
         raise BadGenesis(f"a genesis names at most {KNOWN_HEADS_MAX} earlier heads")
-    return Genesis(parse_device_certificate(der, root), nonce, Lane(lane), tuple(map(parse_known_head, heads)), entry)
+    certificate = parse_device_certificate(der, root)
+    return Genesis(certificate, nonce, Lane(lane), tuple(map(parse_known_head, heads)), entry, decoded.time_ms)
 
 
 def parse_known_head(value: object) -> KnownHead:

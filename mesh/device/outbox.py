@@ -1,13 +1,16 @@
 """The prioritised send queue of one link.
 
-Protocol frames go first, then log transfers in lane order: control, money, telemetry. Small pushes carry their bytes
-and are coalesced with waiting frames, so a lost packet delays them once rather than once per entry. Other transfers are
-read from the store only when the link is ready, so they use no memory on a slow link. If the queue still overflows,
-the link is closed, and anti-entropy catches up after the reconnect.
+Protocol frames go first, then log transfers by rank (:mod:`mesh.replication.priority`), oldest first. A more urgent
+transfer interrupts another between two chunks, but never one of its own log.
+
+Small pushes carry their bytes and are coalesced with waiting frames, so a lost packet delays them once rather than once
+per entry. Other transfers are read from the store only when the link is ready, so they use no memory on a slow link. If
+the queue still overflows, the link is closed, and anti-entropy catches up after the reconnect.
 """
 
 from __future__ import annotations
 
+import heapq
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -19,6 +22,7 @@ from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
+from mesh.replication.priority import transfer_rank
 
 COALESCE_BYTES: Final = 64 * 1024
 """Chunks are added to a write until it reaches this size."""
@@ -76,7 +80,12 @@ class Outbox:
     def __init__(self) -> None:
         self.frames: list[bytes] = []
         self.frames_bytes = 0
-        self.transfers: list[LogTransfer] = []
+        self.transfers: dict[LogTransfer, int] = {}
+        """The unfinished transfers, each with its number in the order of arrival."""
+        self._arrivals = 0
+        self._by_log: dict[bytes, deque[LogTransfer]] = {}
+        self._ready: list[tuple[tuple[int, int], int, bytes]] = []
+        """A heap of (rank, number, log id) for the first transfer of each log."""
         self._pushes: dict[bytes, LogTransfer] = {}
         """By log: a push that has not started, and that later pushes are merged into."""
         self._responses: dict[bytes, LogTransfer] = {}
@@ -103,7 +112,11 @@ class Outbox:
             queued.chunks.clear()
             return
         transfer = LogTransfer(effect, list(effect.segments), effect.pushed)
-        self.transfers.append(transfer)
+        self.transfers[transfer] = self._arrivals = self._arrivals + 1
+        same_log = self._by_log.setdefault(effect.log_id, deque())
+        same_log.append(transfer)
+        if len(same_log) == 1:
+            self._schedule(transfer)
         if effect.pushed:
             self._pushes[effect.log_id] = transfer
         else:
@@ -120,6 +133,8 @@ class Outbox:
         """Cancel all transfers. Frames, such as the final `Bye`, can still be sent."""
         self._is_closed = True
         self.transfers.clear()
+        self._by_log.clear()
+        self._ready.clear()
         self._pushes.clear()
         self._responses.clear()
 
@@ -156,15 +171,27 @@ class Outbox:
         self._begin(transfer)
         return transfer
 
+    def _schedule(self, transfer: LogTransfer) -> None:
+        effect = transfer.effect
+        rank = transfer_rank(effect.lane, is_live=effect.is_live)
+        heapq.heappush(self._ready, (rank, self.transfers[transfer], effect.log_id))
+
     def _next(self) -> LogTransfer | None:
-        """Return the oldest transfer of the most urgent lane, discarding finished ones."""
-        while self.transfers:
-            transfer = min(self.transfers, key=_lane)
+        """Return the oldest transfer of the most urgent rank, discarding finished ones."""
+        while self._ready:
+            log_id = self._ready[0][2]
+            same_log = self._by_log[log_id]
+            transfer = same_log[0]
             if transfer.chunks or transfer.segments or not transfer.is_located:
                 return transfer
-            self.transfers.remove(transfer)
-            if self._responses.get(transfer.effect.log_id) is transfer:
-                del self._responses[transfer.effect.log_id]
+            heapq.heappop(self._ready)
+            del self.transfers[same_log.popleft()]
+            if self._responses.get(log_id) is transfer:
+                del self._responses[log_id]
+            if same_log:
+                self._schedule(same_log[0])
+            else:
+                del self._by_log[log_id]
         return None
 
     def _begin(self, transfer: LogTransfer) -> None:
@@ -179,10 +206,6 @@ def _covered_seq(earlier: Serve, later: Serve) -> int:
             return first.last_seq
         case _:
             return -1
-
-
-def _lane(transfer: LogTransfer) -> int:
-    return transfer.effect.lane
 
 
 def segments_after(segments: Sequence[Segment], seq: int) -> list[Segment]:

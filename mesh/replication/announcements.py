@@ -15,9 +15,10 @@ from typing import Final
 
 from mesh.core.entry import Position
 from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX
-from mesh.replication.frontier import Frontier, LogState
+from mesh.replication.frontier import Frontier
 from mesh.replication.messages import Announce
 from mesh.replication.peer import PeerState
+from mesh.replication.priority import priority_of
 
 ANNOUNCE_PAUSE_S: Final = 0.01
 """Batching delay, so that a burst of entries in one log costs one announcement."""
@@ -25,8 +26,6 @@ REMIND_PAUSE_S: Final = 0.4
 """A reminder waits one to two pauses, which outlasts a stalled packet and so avoids most duplicate transfers. The
 end with the larger serial number waits twice as long, so that usually only one end sends it.
 """
-QUARANTINE_LANE: Final = 3
-"""Priority of quarantined logs: after control, money and telemetry."""
 
 
 class Announcer:
@@ -82,10 +81,6 @@ class Announcer:
         state.remind_at = now + self._remind_pause_s(state) if is_waiting else math.inf
         return due
 
-    def lane_of(self, log: LogState) -> int:
-        """Return the log's priority for transfers and announcements. Lower values go first."""
-        return QUARANTINE_LANE if log.log_id in self._frontier.quarantined else int(log.genesis.lane)
-
     def _enqueue(self, state: PeerState, log_id: bytes, head: Position, now: float, *, is_urgent: bool) -> None:
         has_other_parent = log_id in state.has and log_id not in state.eager and log_id not in self._own
         if has_other_parent and not is_urgent and len(self._frontier.logs[log_id].branches) == 1:
@@ -111,12 +106,13 @@ class Announcer:
         self, link_id: int, state: PeerState, pending: Mapping[bytes, Position]
     ) -> Iterator[tuple[int, Announce]]:
         heads = [(log_id, head) for log_id, head in pending.items() if self._should_announce(state, log_id, head)]
+        state.announced.update(log_id for log_id, _ in heads)
         for announce in self.build_announcements(heads):
             yield link_id, announce
 
     def build_announcements(self, heads: list[tuple[bytes, Position]]) -> Iterator[Announce]:
         """Pack heads into messages in priority order. All heads of a message share one hop count."""
-        heads.sort(key=lambda item: (self.lane_of(self._frontier.logs[item[0]]), self._hops(item[0])))
+        heads.sort(key=lambda item: (priority_of(self._frontier, self._frontier.logs[item[0]]), self._hops(item[0])))
         for hops, group in groupby(heads, key=lambda item: self._hops(item[0])):
             same_distance = tuple(group)
             for start in range(0, len(same_distance), ANNOUNCE_LOGS_PER_FRAME_MAX):

@@ -10,27 +10,32 @@
            ------- SummaryRequest ----->            log digests that the leader does not know
            <------- FrontierPart -------            heads of those logs
 
-Each end then fetches the heads that it lacks. One new entry among thousands of logs costs a few small messages.
+Each end then fetches the heads that it lacks, in the order of the summaries (:mod:`.priority`). A step that spans
+several frames is answered as a whole, so that this order covers all logs. One new entry among thousands of logs costs a
+few small messages.
 :mod:`.digest_exchange` decides when a comparison starts.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.entry import Position
+from mesh.core.kinds import Lane
 from mesh.errors import PeerError
 from mesh.limits import BUCKETS_COUNT, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
 from mesh.replication import messages
+from mesh.replication.backlog import BacklogMonitor
 from mesh.replication.digest_exchange import DigestAction, DigestExchange
 from mesh.replication.events import Effect, InSync, Send
-from mesh.replication.fetch_scheduler import FetchScheduler
+from mesh.replication.fetch_scheduler import FetchScheduler, Urgency
 from mesh.replication.frontier import Frontier, LogState, LogSummary
 from mesh.replication.ingest import Ingester
 from mesh.replication.peer import PeerState
+from mesh.replication.priority import LIVE_ENTRIES_MAX, in_transfer_order
 from mesh.replication.progress import ProgressTracker
 
 QUARANTINE_PAUSE_S: Final = 5.0
@@ -40,11 +45,30 @@ QUARANTINE_PAUSE_S_MAX: Final = 600.0
 CATCH_UP_PAUSE_S: Final = 0.25
 """Polling interval for links that are catching up. They are also polled after every event."""
 LOGS_PER_FRAME: Final = 1024
-"""Target number of digests or summaries per frame. A larger bucket gets its own frame."""
+"""Summaries per frame. Earlier releases also split their digests at this number."""
+DIGESTS_PER_FRAME: Final = FRONTIER_LOGS_PER_FRAME_MAX
+"""Target number of digests per frame. A larger bucket gets its own frames."""
+NEXT_FRAME_S: Final = 0.25
+"""Time to wait for the next frame after one that may not have been the last of its step."""
+OVERSIZED_ENTRIES: Final = 32_768
+"""A log that lacks this many entries is requested last, unless it is known to carry money. It is almost certainly a
+gateway's acknowledgements, which a peer of an earlier release would send before any tap.
+"""
 
 
 class TooManyAdvertisedLogs(PeerError):
     """The peer advertised more logs than a venue can have."""
+
+
+@dataclass(slots=True)
+class _Response:
+    """The response to the frames of one step that have arrived so far."""
+
+    due_at: float = 0.0
+    log_ids: dict[bytes, None] = field(default_factory=dict)
+    """Our logs to summarise."""
+    unknown: list[bytes] = field(default_factory=list)
+    """The peer's digests whose summaries we need."""
 
 
 class AntiEntropy:
@@ -57,12 +81,15 @@ class AntiEntropy:
         ingester: Ingester,
         fetches: FetchScheduler,
         progress: ProgressTracker,
+        backlog: BacklogMonitor,
     ) -> None:
         self._frontier = frontier
         self._links = links
         self._ingester = ingester
         self._fetches = fetches
         self._progress = progress
+        self._backlog = backlog
+        self._responses: dict[int, _Response] = {}
         self._exchange = DigestExchange()
         self.link_up = self._exchange.link_up
         self.link_slow = self._exchange.link_slow
@@ -73,6 +100,7 @@ class AntiEntropy:
 
     def link_down(self, link_id: int) -> None:
         self._exchange.link_down(link_id)
+        self._responses.pop(link_id, None)
         self._quarantine_pauses.pop(link_id, None)
 
     # -- Digests ---------------------------------------------------------------------------------------------------
@@ -103,7 +131,7 @@ class AntiEntropy:
         if now - link.quarantine_sent_at >= pause_s:
             link.quarantine_sent_at = now
             self._quarantine_pauses[link_id] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
-            self._send_frontier(link_id, self._frontier.quarantine_summaries(), effects)
+            self._send_frontier(link_id, self._frontier.stored_quarantined(), effects)
 
     def send_digest(self, link_id: int, now: float, effects: list[Effect]) -> None:
         digest = self._frontier.main_digest()
@@ -118,6 +146,8 @@ class AntiEntropy:
 
         This normally waits for pending fetches. A tick does not, so that false advertisements cannot stall comparisons.
         """
+        for link_id in [link_id for link_id, response in self._responses.items() if now >= response.due_at]:
+            self._respond(link_id, effects)
         if (at_tick or not self._fetches.pending_logs()) and self._exchange.is_due(now):
             for link_id, action in self._exchange.take_actions(self._frontier.main_digest(), now):
                 match action:
@@ -127,7 +157,7 @@ class AntiEntropy:
                         self._send_buckets(link_id, effects)
                     case DigestAction.IN_SYNC:
                         effects.append(InSync(link_id))
-        if not self._exchange.is_catching_up:
+        if not self._exchange.is_catching_up and not self._responses:
             self.due_at = math.inf
         elif now >= self.due_at or self.due_at == math.inf:
             self.due_at = now + CATCH_UP_PAUSE_S
@@ -141,6 +171,7 @@ class AntiEntropy:
         self,
         link_id: int,
         message: messages.Buckets | messages.BucketLogs | messages.SummaryRequest | messages.FrontierPart,
+        now: float,
         effects: list[Effect],
     ) -> None:
         """Handle one message of a comparison."""
@@ -155,11 +186,15 @@ class AntiEntropy:
                 self._progress.on_bucket_logs(link_id, message.buckets)
                 diff = diff_buckets(self._frontier, message)
                 self._links[link_id].has |= {log.log_id: log.heads()[-1] for log in diff.same if log.heads()}
-                self._send_frontier(link_id, diff.ours, effects)
-                if diff.theirs is not None:
-                    effects.append(Send(link_id, messages.encode_message(diff.theirs)))
-            case messages.SummaryRequest():
-                self._send_frontier(link_id, requested_summaries(self._frontier, message), effects)
+                response = self._collect(link_id, diff.ours, now)
+                response.unknown += diff.unknown
+                is_last = BUCKETS_COUNT - 1 in message.buckets or len(message.digests) < LOGS_PER_FRAME // 2
+                if is_last or len(response.unknown) > LOGS_MAX:
+                    self._respond(link_id, effects)
+            case messages.SummaryRequest(digests):
+                self._collect(link_id, self._frontier.logs_with_digests(digests), now)
+                if len(digests) < DIGESTS_PER_FRAME:
+                    self._respond(link_id, effects)
             case messages.FrontierPart(logs):
                 for summary in logs:
                     self._on_summary(link_id, summary)
@@ -169,10 +204,23 @@ class AntiEntropy:
         for log_id, head in message.heads:
             self._record_peer_head(link_id, log_id, max(head, has.get(log_id, head)))
             if not self._is_behind(log_id, head):
-                self._offer(link_id, log_id, head)
+                self._offer(link_id, log_id, head, is_announced=True)
 
-    def _send_frontier(self, link_id: int, logs: Sequence[LogSummary], effects: list[Effect]) -> None:
-        effects += [Send(link_id, messages.encode_message(part)) for part in frontier_parts(self._frontier, logs)]
+    def _collect(self, link_id: int, log_ids: Iterable[bytes], now: float) -> _Response:
+        response = self._responses.setdefault(link_id, _Response())
+        response.due_at = now + NEXT_FRAME_S
+        response.log_ids |= dict.fromkeys(log_ids)
+        return response
+
+    def _respond(self, link_id: int, effects: list[Effect]) -> None:
+        response = self._responses.pop(link_id)
+        self._send_frontier(link_id, response.log_ids, effects)
+        for start in range(0, len(response.unknown), DIGESTS_PER_FRAME):
+            request = messages.SummaryRequest(tuple(response.unknown[start : start + DIGESTS_PER_FRAME]))
+            effects.append(Send(link_id, messages.encode_message(request)))
+
+    def _send_frontier(self, link_id: int, log_ids: Iterable[bytes], effects: list[Effect]) -> None:
+        effects += [Send(link_id, messages.encode_message(part)) for part in frontier_parts(self._frontier, log_ids)]
 
     def _on_summary(self, link_id: int, summary: LogSummary) -> None:
         if summary.heads:
@@ -192,14 +240,25 @@ class AntiEntropy:
         log = self._frontier.logs.get(log_id)
         return log is not None and len(log.branches) == 1 and head.seq < log.branches[min(log.branches)].head.seq
 
-    def _offer(self, link_id: int, log_id: bytes, target: Position, *, allow_detached: bool = False) -> None:
+    def _offer(
+        self, link_id: int, log_id: bytes, target: Position, *, allow_detached: bool = False, is_announced: bool = False
+    ) -> None:
         if not self._ingester.overflows(log_id, target.seq) or self._ingester.is_below_cutoff(log_id):
-            self._fetches.offer(link_id, log_id, target, allow_detached=allow_detached)
+            urgency = self._urgency(log_id, target, is_announced=is_announced)
+            self._fetches.offer(link_id, log_id, target, allow_detached=allow_detached, urgency=urgency)
+
+    def _urgency(self, log_id: bytes, target: Position, *, is_announced: bool) -> Urgency:
+        missing, log = self._frontier.missing_entries(log_id, target.seq), self._frontier.logs.get(log_id)
+        if is_announced and missing <= LIVE_ENTRIES_MAX:
+            return Urgency.AT_ONCE
+        is_money = log is not None and log.genesis.lane is Lane.MONEY
+        return Urgency.LAST if missing >= OVERSIZED_ENTRIES and not is_money else Urgency.IN_ORDER
 
     def _record_peer_head(self, link_id: int, log_id: bytes, head: Position) -> None:
-        has = self._links[link_id].has
-        has[log_id] = head
-        if len(has) > LOGS_MAX + len(self._frontier.logs):
+        link = self._links[link_id]
+        link.has[log_id] = head
+        self._backlog.on_advertised(link.peer.serial, log_id, head)
+        if len(link.has) > LOGS_MAX + len(self._frontier.logs):
             raise TooManyAdvertisedLogs(f"the peer advertises more than {LOGS_MAX} logs")
 
 
@@ -208,10 +267,10 @@ class BucketDiff:
     """The result of comparing a peer's log digests with ours."""
 
     same: tuple[LogState, ...]
-    ours: list[LogSummary]
-    """Our summaries of logs that the peer lacks or stores differently."""
-    theirs: messages.SummaryRequest | None
-    """A request for the peer's logs whose digests we do not recognise."""
+    ours: list[bytes]
+    """The ids of our logs that the peer lacks or stores differently."""
+    unknown: list[bytes]
+    """The peer's digests that we do not recognise."""
 
 
 def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[messages.BucketLogs]:
@@ -223,7 +282,7 @@ def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[message
         if ours[index] == theirs[index]:
             continue
         logs = frontier.bucket_logs(index)
-        if digests and len(digests) + len(logs) > LOGS_PER_FRAME:
+        if digests and len(digests) + len(logs) > DIGESTS_PER_FRAME:
             yield messages.BucketLogs(frozenset(buckets), tuple(digests))
             buckets, digests = set(), []
         buckets.add(index)
@@ -241,23 +300,15 @@ def diff_buckets(frontier: Frontier, message: messages.BucketLogs) -> BucketDiff
     ours: dict[bytes, bytes] = {}
     for index in sorted(message.buckets):
         ours |= frontier.bucket_logs(index)
-    unknown = tuple(digest for digest in message.digests if digest not in ours)
     return BucketDiff(
         same=tuple(frontier.logs[log_id] for digest, log_id in ours.items() if digest in theirs),
-        ours=[frontier.logs[log_id].summary() for digest, log_id in ours.items() if digest not in theirs],
-        theirs=messages.SummaryRequest(unknown) if unknown else None,
+        ours=[log_id for digest, log_id in ours.items() if digest not in theirs],
+        unknown=[digest for digest in message.digests if digest not in ours],
     )
 
 
-def requested_summaries(frontier: Frontier, message: messages.SummaryRequest) -> list[LogSummary]:
-    """Return the requested summaries. Logs that have changed since are left to announcements or the next round."""
-    requested = set(message.digests)
-    all_logs = (item for index in range(BUCKETS_COUNT) for item in frontier.bucket_logs(index).items())
-    return [frontier.logs[log_id].summary() for digest, log_id in all_logs if digest in requested]
-
-
-def frontier_parts(frontier: Frontier, logs: Sequence[LogSummary]) -> Iterator[messages.FrontierPart]:
-    """Pack summaries into frames in lane order, because the peer fetches logs in the order it learns of them."""
-    by_lane = sorted(logs, key=lambda summary: frontier.logs[summary.log_id].genesis.lane)
-    for start in range(0, len(by_lane), LOGS_PER_FRAME):
-        yield messages.FrontierPart(tuple(by_lane[start : start + LOGS_PER_FRAME]))
+def frontier_parts(frontier: Frontier, log_ids: Iterable[bytes]) -> Iterator[messages.FrontierPart]:
+    """Pack summaries into frames by priority, because the peer fetches logs in the order it learns of them."""
+    summaries = [log.summary() for log in in_transfer_order(frontier, log_ids)]
+    for start in range(0, len(summaries), LOGS_PER_FRAME):
+        yield messages.FrontierPart(tuple(summaries[start : start + LOGS_PER_FRAME]))

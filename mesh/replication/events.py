@@ -160,11 +160,14 @@ class Serve:
     segments: tuple[Segment, ...]
     locator: tuple[Position, ...]
     lane: int
+    """The log's :class:`~mesh.replication.priority.Priority`."""
     pushed: bool
     hops: int = HOPS_MAX
     """Our distance from the log's author."""
     blob: bytes = field(default=b"", compare=False, repr=False)
     """The encoded batch of a small push, which saves a store read. Otherwise empty."""
+    is_live: bool = field(default=False, compare=False)
+    """True for a few entries that have just arrived here. They overtake the backlogs of other logs."""
 
 
 @dataclass(frozen=True, slots=True)

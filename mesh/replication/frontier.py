@@ -92,6 +92,8 @@ class LogState:
     branches: dict[int, Branch]
     ruled_out: set[tuple[int, int]] = field(default_factory=set)
     """Pairs of (detached, attached) branch numbers that were already tested for a fork."""
+    acknowledgements: int = 0
+    """A lower bound for the number of RECEIPT entries in a control log."""
 
     def attached(self) -> Iterator[Branch]:
         return (branch for branch in self.branches.values() if branch.attached)
@@ -180,6 +182,8 @@ class Frontier:
         self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS_COUNT)]
         self._bucket_digests: list[bytes | None] = [None] * BUCKETS_COUNT
         self._log_digests: dict[bytes, bytes] = {}
+        self._logs_by_digest: dict[bytes, bytes] = {}
+        """The inverse of `_log_digests`, by truncated digest."""
         self._main_digest: bytes | None = None
         self._quarantine_digest: bytes | None = None
 
@@ -200,7 +204,7 @@ class Frontier:
 
     def quarantine_digest(self) -> bytes:
         if self._quarantine_digest is None:
-            self._quarantine_digest = _combine_digests(map(self._log_digest, self._stored_quarantined()))
+            self._quarantine_digest = _combine_digests(map(self._log_digest, self.stored_quarantined()))
         return self._quarantine_digest
 
     def bucket_digests(self) -> list[bytes]:
@@ -214,8 +218,11 @@ class Frontier:
         """Map truncated log digest to log id, for the logs of :meth:`bucket_ids`."""
         return {self._log_digest(log_id)[:DIGEST_BYTES]: log_id for log_id in self.bucket_ids(index)}
 
-    def quarantine_summaries(self) -> list[LogSummary]:
-        return [self.logs[log_id].summary() for log_id in self._stored_quarantined()]
+    def logs_with_digests(self, digests: Iterable[bytes]) -> list[bytes]:
+        """Return the logs that have these truncated digests now, excluding quarantined ones."""
+        self.bucket_digests()  # Brings the index up to date.
+        found = (self._logs_by_digest.get(digest) for digest in digests)
+        return [log_id for log_id in found if log_id is not None and log_id not in self.quarantined]
 
     def quarantine(self, log_id: bytes) -> None:
         """Permanently move a log, stored or not, from the main digest to the quarantine digest."""
@@ -223,7 +230,7 @@ class Frontier:
             self.quarantined.add(log_id)
             self._invalidate(log_id)
 
-    def _stored_quarantined(self) -> list[bytes]:
+    def stored_quarantined(self) -> list[bytes]:
         return sorted(self.quarantined & self.logs.keys())
 
     def bucket_ids(self, index: int) -> Sequence[bytes]:
@@ -240,10 +247,12 @@ class Frontier:
             for detached in log.detached():
                 content.update(b"I" + detached.from_seq.to_bytes(4, "big") + detached.tip.id)
             digest = self._log_digests[log_id] = content.digest()
+            self._logs_by_digest[digest[:DIGEST_BYTES]] = log_id
         return digest
 
     def _invalidate(self, log_id: bytes) -> None:
-        self._log_digests.pop(log_id, None)
+        if (digest := self._log_digests.pop(log_id, None)) is not None:
+            self._logs_by_digest.pop(digest[:DIGEST_BYTES], None)
         self._bucket_digests[log_id[0] % BUCKETS_COUNT] = None
         self._main_digest = self._quarantine_digest = None
 
@@ -252,6 +261,16 @@ class Frontier:
         log = self.logs.get(log_id)
         branch = None if log is None else log.branch_of(position)
         return branch is not None and (branch.attached or allow_detached)
+
+    def missing_entries(self, log_id: bytes, last_seq: int) -> int:
+        """Count the seqs up to `last_seq` that lie beyond every attached branch of a log."""
+        log = self.logs.get(log_id)
+        missing = last_seq + 1
+        if log is not None:
+            for branch in log.branches.values():
+                if branch.attached:
+                    missing = min(missing, last_seq - branch.head.seq)
+        return max(0, missing)
 
     # -- Updates ---------------------------------------------------------------------------------------------------
 

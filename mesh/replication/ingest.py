@@ -13,13 +13,13 @@ another log, and the peer that relays it is not blamed.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch
-from mesh.core.entry import Position, entry_id
+from mesh.core.entry import Position, decode_entry, entry_id
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import branches_allowed
@@ -36,11 +36,13 @@ from mesh.replication import events, placement
 from mesh.replication.admission import Admission
 from mesh.replication.events import Effect, Note
 from mesh.replication.frontier import Branch, Frontier, LogState, Segment, TooManyBranches
+from mesh.replication.priority import ACKNOWLEDGEMENT_LOG_ENTRIES, Priority, priority_of
 
 OWN_BRANCH: Final = 0
 """The branch of an own log that this device writes. Entries signed elsewhere with its key get other branches."""
 COMPARISONS_MAX: Final = 64
 """Batches that may wait for a store read at once. Further ones are dropped, and anti-entropy fetches them again."""
+_SAMPLE_ENTRIES: Final = 2 * ACKNOWLEDGEMENT_LOG_ENTRIES
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,16 @@ class _PendingProof:
     seq: int
 
 
+@dataclass(frozen=True, slots=True)
+class _PendingSample:
+    """A read of a restored control log's newest entries, which shows whether it carries acknowledgements."""
+
+    log_id: bytes
+
+
+_PendingRead: TypeAlias = _PendingPlacement | _PendingAttachment | _PendingProof | _PendingSample
+
+
 class Ingester:
     """Updates the frontier and the trust state. The node drains `new_heads` to announce them."""
 
@@ -91,7 +103,7 @@ class Ingester:
         self._untrusted_bytes: dict[bytes, int] = {}
         """Bytes accepted beyond the trusted prefix, by quarantined log."""
         self._overflowing: set[bytes] = set()
-        self._pending_reads: dict[int, _PendingPlacement | _PendingAttachment | _PendingProof] = {}
+        self._pending_reads: dict[int, _PendingRead] = {}
         self._tokens = 0
 
     def offer(self, genesis: Genesis, batch: EntryBatch, effects: list[Effect]) -> bool:
@@ -123,10 +135,13 @@ class Ingester:
             self.frontier.quarantine(log.log_id)
 
     def on_restored(self, log: LogState, effects: list[Effect]) -> None:
-        """Rediscover a log's forks at startup, because not every fork has a published proof."""
+        """Rediscover a log's forks at startup, because not every fork has a published proof, and its priority."""
         forked_at = [branch.from_seq for branch, _ in log.forks()]
         if forked_at:
             self.distrust(log.log_id, min(forked_at), effects)
+        if priority_of(self.frontier, log) is Priority.CONTROL and (height := log.height or 0) >= _SAMPLE_ENTRIES:
+            newest = Segment(0, height - _SAMPLE_ENTRIES + 1, height)
+            self._read_back(_PendingSample(log.log_id), log.log_id, [[newest]], effects)
 
     def overflows(self, log_id: bytes, seq: int) -> bool:
         """Return True if `seq` is in the untrusted part of a quarantined log that has used up its byte budget."""
@@ -286,6 +301,7 @@ class Ingester:
             size = sum(map(len, batch.entries[trusted_count:]))
             self._untrusted_bytes[log.log_id] = self._untrusted_bytes.get(log.log_id, 0) + size
         if log.genesis.lane is Lane.CONTROL:
+            log.acknowledgements += [fields[5] for fields in batch.fields].count(Kind.RECEIPT)
             self.read_control(batch, effects)
         self._record_head(log, branch)
 
@@ -315,11 +331,7 @@ class Ingester:
             self.new_heads[log.log_id] = branch.head
 
     def _read_back(
-        self,
-        pending: _PendingPlacement | _PendingAttachment | _PendingProof,
-        log_id: bytes,
-        ranges: Sequence[Sequence[Segment]],
-        effects: list[Effect],
+        self, pending: _PendingRead, log_id: bytes, ranges: Sequence[Sequence[Segment]], effects: list[Effect]
     ) -> None:
         self._tokens += 1
         self._pending_reads[self._tokens] = pending
@@ -335,6 +347,10 @@ class Ingester:
                 self._on_fork(self.frontier.logs[log_id], seq, ours, theirs, effects)
             case _PendingPlacement(batch, comparison):
                 self._finish_placement(batch, comparison, entries, effects)
+            case _PendingSample(log_id):
+                kinds = [decode_entry(entry).kind for entry in entries[0]]
+                log = self.frontier.logs[log_id]
+                log.acknowledgements = max(log.acknowledgements, kinds.count(Kind.RECEIPT))
         self._connect_detached(self.frontier.logs[pending.log_id], effects)
 
     def _finish_placement(
@@ -386,16 +402,13 @@ class Ingester:
 
     def read_control(self, batch: EntryBatch, effects: list[Effect]) -> None:
         """Apply the fork proofs and revocations in a batch of a control log."""
+        readers: dict[int, Callable[[bytes, bytes, list[Effect]], None]] = {
+            Kind.FORK_PROOF: self._read_proof,
+            Kind.REVOCATION: self._read_revocation,
+        }
         for fields in batch.fields:
-            body = fields[6]
-            assert isinstance(body, bytes)
-            match fields[5]:
-                case Kind.FORK_PROOF:
-                    self._read_proof(batch.log_id, body, effects)
-                case Kind.REVOCATION:
-                    self._read_revocation(batch.log_id, body, effects)
-                case _:
-                    pass
+            if fields[5] in readers:
+                readers[fields[5]](batch.log_id, fields[6], effects)
 
     def _read_proof(self, log_id: bytes, body: bytes, effects: list[Effect]) -> None:
         try:

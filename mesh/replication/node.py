@@ -34,6 +34,7 @@ from mesh.limits import KEEPALIVE_S, LINK_SILENCE_S_MAX, WANT_RETRY_S, WANTS_IN_
 from mesh.replication import events, messages
 from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
+from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.durability import DurabilityTracker
 from mesh.replication.events import Effect, Send
@@ -42,6 +43,7 @@ from mesh.replication.frontier import Branch, Frontier, LogState
 from mesh.replication.ingest import Ingester
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
+from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
 from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, ProgressTracker
 from mesh.replication.session import Session
 
@@ -86,14 +88,17 @@ class Node:
         self.zone_bound = False
         """Disables the courier role's zone bridging: a courier on foot is in one zone at a time."""
         self._links: dict[int, PeerState] = {}
-        self._fetches = FetchScheduler(self._needs_no_request)
+        self._fetches = FetchScheduler(self._needs_no_request, self.frontier.missing_entries)
+        self._backlog = BacklogMonitor(self._fetchable_entries)
         self._trees = BroadcastTrees(self._ingester.own)
         self._announcer = Announcer(self.frontier, self._ingester.own, identity.serial, self._trees.hops)
         self._plumtree = Plumtree(self.frontier, self._links, self._ingester.own, self._trees, self._announcer)
         self._newly_grafted: set[bytes] = set()
         """Logs that had no tree parent before this event. Peers probably lack one too, so announce them promptly."""
         self._progress = ProgressTracker(self.frontier)
-        self._anti_entropy = AntiEntropy(self.frontier, self._links, self._ingester, self._fetches, self._progress)
+        self._anti_entropy = AntiEntropy(
+            self.frontier, self._links, self._ingester, self._fetches, self._progress, self._backlog
+        )
         self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
         self._timer_at = math.inf
         """Lower bound for the next request timeout, keepalive or idle timeout."""
@@ -200,6 +205,11 @@ class Node:
     def _needs_no_request(self, log_id: bytes, target: Position, allow_detached: bool) -> bool:
         return self.frontier.holds(log_id, target, allow_detached) or self._admission.would_refuse(log_id, target)
 
+    def _fetchable_entries(self, log_id: bytes, head: Position) -> int:
+        if self._admission.would_refuse(log_id, head) or self._ingester.overflows(log_id, head.seq):
+            return 0
+        return self.frontier.missing_entries(log_id, head.seq)
+
     @property
     def quotas(self) -> Quotas:
         return self._admission.quotas
@@ -227,6 +237,10 @@ class Node:
     def pending_logs(self) -> int:
         """The number of logs with advertised entries that have not arrived yet."""
         return self._fetches.pending_logs()
+
+    def backlog(self, now: float) -> Backlog | None:
+        """Return the progress of catching up if this device is far behind its peers, otherwise None."""
+        return self._backlog.current(now)
 
     def status(self, now: float) -> NodeStatus:
         """Return a snapshot of local contents, each peer's sync progress, and the replicas of our own logs."""
@@ -264,6 +278,8 @@ class Node:
     def _drop_revoked(self, effects: list[Effect]) -> None:
         """Close the links to revoked peers, and cancel the transfers to them in `effects`."""
         revoked_links = {link_id for link_id, link in self._links.items() if link.peer.serial in self.revocations}
+        for serial in self.revocations.serials():
+            self._backlog.forget(serial)
         effects[:] = [
             effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in revoked_links
         ]
@@ -309,7 +325,7 @@ class Node:
             case messages.Digest(digest, quarantine_digest):
                 self._anti_entropy.on_digest(link_id, digest, quarantine_digest, now, effects)
             case messages.Buckets() | messages.BucketLogs() | messages.SummaryRequest() | messages.FrontierPart():
-                self._anti_entropy.receive(link_id, message, effects)
+                self._anti_entropy.receive(link_id, message, now, effects)
             case messages.Announce():
                 self._anti_entropy.on_announce(link_id, message)
                 self._plumtree.on_announce(link_id, message, effects)
@@ -344,8 +360,13 @@ class Node:
         segments = tuple(log.path(branch, first, branch.head.seq))
         link.has[want.log_id] = branch.head
         self._plumtree.on_want(link_id, want.log_id, effects)
-        lane, hops = self._announcer.lane_of(log), self._trees.hops(log.log_id)
-        effects.append(events.Serve(link_id, want.log_id, segments, want.locator, lane, pushed=False, hops=hops))
+        lane, hops = priority_of(self.frontier, log), self._trees.hops(log.log_id)
+        entries = branch.head.seq - (want.locator[0].seq if want.locator else -1)
+        is_live = want.log_id in link.announced and entries <= LIVE_ENTRIES_MAX
+        link.announced.discard(want.log_id)
+        effects.append(
+            events.Serve(link_id, want.log_id, segments, want.locator, lane, pushed=False, hops=hops, is_live=is_live)
+        )
 
     @staticmethod
     def _branch_for(log: LogState, target: Position) -> Branch | None:
@@ -400,7 +421,9 @@ class Node:
         tip = Position(batch.last_seq, batch.tip_id)
         link.has[log_id] = max(tip, link.has.get(log_id, tip))
         is_new = any(isinstance(effect, events.Accepted | events.ReadBack) for effect in effects[before:])
-        self._fetches.on_batch(link_id, log_id, now)
+        self._fetches.on_batch(link_id, log_id, now, batch)
+        stored = sum(len(effect.run.ids) for effect in effects[before:] if isinstance(effect, events.Accepted))
+        self._backlog.on_delivered(link.peer.serial, stored, now)
         self._plumtree.on_batch(link_id, batch, message.hops, effects, is_new=is_new)
 
     def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis | None:
@@ -434,6 +457,7 @@ class Node:
     def _tick(self, now: float, effects: list[Effect]) -> None:
         """Expire requests, close idle links, send keepalives and reset the timer."""
         self._timer_at = self._fetches.expire(now)
+        self._backlog.current(now)
         keepalive_due = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
         for link_id, link in list(self._links.items()):
             if now >= link.received_at + LINK_SILENCE_S_MAX:

@@ -33,6 +33,8 @@ class PeerState:
     """Logs that we asked the peer to stop pushing."""
     announcements: dict[bytes, Position] = field(default_factory=dict)
     """Heads to announce after the batching delay."""
+    announced: set[bytes] = field(default_factory=set)
+    """Logs that we announced and that the peer has not requested since."""
     reminders: dict[bytes, Position] = field(default_factory=dict)
     """Heads that the peer should get from its tree parent, and that we announce only after a longer delay."""
     due_reminders: dict[bytes, Position] = field(default_factory=dict)

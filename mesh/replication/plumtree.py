@@ -22,6 +22,7 @@ from mesh.replication.events import Accepted, Effect, Send, Serve
 from mesh.replication.frontier import Frontier, LogState, Segment
 from mesh.replication.messages import Announce, Prune, Want, encode_message
 from mesh.replication.peer import PeerState
+from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
 
 PUSHED_BYTES_MAX: Final = 4 * 1024
 """Batches up to this size are relayed from memory. Larger ones are read from the store when the link is ready."""
@@ -160,8 +161,11 @@ class Plumtree:
             link.has[log_id] = head
             link.announcements.pop(log_id, None)
             segments = (Segment(accepted.branch, batch.first_seq, batch.last_seq),)
-            lane, hops = self._announcer.lane_of(log), self._trees.hops(log_id)
-            effects.append(Serve(link_id, log_id, segments, (), lane, pushed=True, hops=hops, blob=blob))
+            lane, hops = priority_of(self._frontier, log), self._trees.hops(log_id)
+            is_live = len(batch.ids) <= LIVE_ENTRIES_MAX
+            effects.append(
+                Serve(link_id, log_id, segments, (), lane, pushed=True, hops=hops, blob=blob, is_live=is_live)
+            )
 
 
 def _head_of(log: LogState) -> Position:

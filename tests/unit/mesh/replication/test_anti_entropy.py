@@ -7,7 +7,7 @@ from mesh.core.kinds import Lane
 from mesh.limits import BUCKETS_COUNT
 from mesh.replication import anti_entropy
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Branch, Frontier, LogSummary
-from mesh.replication.messages import BucketLogs, FrontierPart, SummaryRequest
+from mesh.replication.messages import BucketLogs, FrontierPart
 from tests.one_node import genesis_of, written
 from tests.unit.mesh.replication.helpers import AUTHOR
 
@@ -60,8 +60,8 @@ def test_bucket_of_which_nothing_is_stored_is_answered_too():
 
 
 def test_frames_are_packed_with_whole_buckets(monkeypatch):
-    assert anti_entropy.LOGS_PER_FRAME == 1024
-    monkeypatch.setattr("mesh.replication.anti_entropy.LOGS_PER_FRAME", 3)
+    assert anti_entropy.DIGESTS_PER_FRAME == 4096
+    monkeypatch.setattr("mesh.replication.anti_entropy.DIGESTS_PER_FRAME", 3)
     sizes = {0: 1, 1: 2, 2: 1, 3: 4, 4: 1, 5: 0, 6: 2}
     ours = holding(*((name_of(bucket, n), 0) for bucket, count in sizes.items() for n in range(count)))
     theirs = [bytes(16) if index in sizes else each for index, each in enumerate(ours.bucket_digests())]
@@ -79,20 +79,21 @@ def test_diff_summarises_our_logs_and_requests_unknown_digests():
     theirs = (digest(A, 7), digest(B, 1), digest(name_of(3, 3), 2))
     found = anti_entropy.diff_buckets(ours, BucketLogs(frozenset({3, 60}), theirs))
     assert [log.log_id for log in found.same] == [B]
-    assert found.ours == [summary(A, 5), summary(D, 1)]
-    assert found.theirs == SummaryRequest((digest(A, 7), digest(name_of(3, 3), 2)))
+    assert found.ours == [A, D]
+    assert found.unknown == [digest(A, 7), digest(name_of(3, 3), 2)]
 
 
 def test_nothing_is_asked_where_every_digest_is_known():
     found = anti_entropy.diff_buckets(holding((A, 5)), BucketLogs(frozenset({3}), (digest(A, 5),)))
-    assert (found.ours, found.theirs) == ([], None)
+    assert (found.ours, found.unknown) == ([], [])
 
 
 def test_summary_request_skips_changed_logs():
     ours = holding((A, 5), (B, 1), (D, 1))
-    asked = SummaryRequest((digest(D, 1), digest(A, 4), bytes(16), digest(B, 1)))
-    assert anti_entropy.requested_summaries(ours, asked) == [summary(B, 1), summary(D, 1)]
-    assert anti_entropy.requested_summaries(ours, SummaryRequest(())) == []
+    assert ours.logs_with_digests([digest(D, 1), digest(A, 4), bytes(16), digest(B, 1)]) == [D, B]
+    hold(ours, D, 2)
+    assert ours.logs_with_digests([digest(D, 1)]) == []
+    assert ours.logs_with_digests([digest(D, 2)]) == [D]
 
 
 def test_summaries_go_out_by_lane_in_full_frames(monkeypatch):
@@ -100,7 +101,7 @@ def test_summaries_go_out_by_lane_in_full_frames(monkeypatch):
     frontier = holding((A, 1), lane=Lane.TELEMETRY)
     hold(frontier, B, 1, Lane.MONEY)
     hold(frontier, C, 1, Lane.CONTROL)
-    parts = list(anti_entropy.frontier_parts(frontier, [summary(A, 1), summary(B, 1), summary(C, 1)]))
+    parts = list(anti_entropy.frontier_parts(frontier, [A, B, C]))
     assert parts == [FrontierPart((summary(C, 1), summary(B, 1))), FrontierPart((summary(A, 1),))]
     assert list(anti_entropy.frontier_parts(frontier, [])) == []
 
@@ -120,18 +121,18 @@ def test_quarantine_moves_a_log_out_of_the_main_digest():
     assert frontier.digest() == everything
     full = hashlib.sha256(A + b"H" + head(A, 5).id).digest()
     assert frontier.quarantine_digest() == hashlib.sha256(full).digest()[:16]
-    assert frontier.quarantine_summaries() == [summary(A, 5)]
+    assert frontier.stored_quarantined() == [A]
 
 
 def test_quarantine_applies_to_logs_stored_later():
     frontier = holding((B, 1))
     frontier.quarantine(A)
     assert frontier.quarantine_digest() == EMPTY_QUARANTINE_DIGEST
-    assert frontier.quarantine_summaries() == []
+    assert frontier.stored_quarantined() == []
     main = frontier.main_digest()
     hold(frontier, A, 2)
     assert frontier.main_digest() == main
-    assert frontier.quarantine_summaries() == [summary(A, 2)]
+    assert frontier.stored_quarantined() == [A]
     assert frontier.digest() == holding((A, 2), (B, 1)).digest()
 
 
@@ -139,5 +140,5 @@ def test_quarantined_log_is_left_out_of_summaries():
     ours = holding((A, 5), (B, 1))
     ours.quarantine(A)
     found = anti_entropy.diff_buckets(ours, BucketLogs(frozenset(range(BUCKETS_COUNT)), ()))
-    assert found.ours == [summary(B, 1)]
-    assert anti_entropy.requested_summaries(ours, SummaryRequest((digest(A, 5),))) == []
+    assert found.ours == [B]
+    assert ours.logs_with_digests([digest(A, 5)]) == []

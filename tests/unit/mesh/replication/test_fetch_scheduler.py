@@ -32,7 +32,7 @@ def stored():
 
 @pytest.fixture
 def fetches(stored):
-    return FetchScheduler(stored)
+    return FetchScheduler(stored, lambda log_id, last_seq: last_seq + 1)
 
 
 def position(number):
@@ -169,7 +169,7 @@ def test_link_down_leaks_no_state(fetches):
     take_due(fetches)
     fetches.on_batch(FIRST, LOG, 0.1)
     fetches.link_down(FIRST)
-    assert (fetches._logs, fetches._in_flight, fetches._last_batch_at) == ({}, {}, {})
+    assert (fetches._logs, fetches._links) == ({}, {})
 
 
 def test_unexpired_want_does_not_delay_other_timeouts(fetches):

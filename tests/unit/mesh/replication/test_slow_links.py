@@ -42,7 +42,7 @@ def test_piece_is_split_only_after_a_valid_signature():
 
 
 def asked(*links):
-    wants = FetchScheduler(lambda *_: False)
+    wants = FetchScheduler(lambda *_: False, lambda *_: 1)
     for link in links:
         wants.offer(link, b"log", HEAD)
     assert [ask.link for ask in wants.take_due(0)] == [1]

@@ -1,0 +1,77 @@
+"""The order in which logs are advertised and transferred, so that a device that is far behind is useful early.
+
+1. Control logs: revocations, keys, the configuration and double-spend proofs.
+2. Money logs, most recently written first, because recent taps expose outdated copies of wristbands.
+3. Settlement acknowledgements and telemetry, in the same order. This includes control logs that are full of
+   acknowledgements, which earlier releases write.
+4. Quarantined logs.
+
+Summaries do not name a log's lane, so the sender decides the order and the receiver follows it. *Live* transfers, which
+carry a few entries that have just been written, overtake the backlogs of classes 2 and 3.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from enum import IntEnum
+from typing import Final
+
+from mesh.core.kinds import Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
+from mesh.replication.frontier import Frontier, LogState
+
+LIVE_ENTRIES_MAX: Final = 64
+"""A push, or a request that follows an announcement, is live up to this size."""
+ACKNOWLEDGEMENT_LOG_ENTRIES: Final = 32
+"""A control log with this many RECEIPT entries has the priority of acknowledgements."""
+
+
+class Priority(IntEnum):
+    """The transfer class of a log, lowest value first."""
+
+    CONTROL = 0
+    MONEY = 1
+    BACKGROUND = 2
+    QUARANTINE = 3
+
+
+_BY_LANE: Final = {Lane.CONTROL: Priority.CONTROL, Lane.MONEY: Priority.MONEY, Lane.TELEMETRY: Priority.BACKGROUND}
+
+
+def priority_of(frontier: Frontier, log: LogState) -> Priority:
+    if log.log_id in frontier.quarantined:
+        return Priority.QUARANTINE
+    if is_acknowledgement_log(log.genesis) or log.acknowledgements >= ACKNOWLEDGEMENT_LOG_ENTRIES:
+        return Priority.BACKGROUND
+    return _BY_LANE[log.genesis.lane]
+
+
+def transfer_rank(priority: int, *, is_live: bool) -> tuple[int, int]:
+    """Return the sort key of a transfer: control logs, then live entries, then backlogs."""
+    is_urgent = priority == Priority.CONTROL or (is_live and priority != Priority.QUARANTINE)
+    return (0 if is_urgent else 1), priority
+
+
+def in_transfer_order(frontier: Frontier, log_ids: Iterable[bytes]) -> list[LogState]:
+    """Sort stored logs by priority and, within a priority, by their estimated last write, newest first.
+
+    A log was last written when its author opened the next one of its class. An author's newest log may still grow, so
+    it comes first, however old it is and whatever the author's clock says.
+    """
+    newest_first = sorted((frontier.logs[log_id] for log_id in log_ids), key=_age)
+    successor_ms: dict[tuple[int, Priority], float] = {}
+    keys = {}
+    for log in newest_first:
+        author, priority = log.genesis.certificate, priority_of(frontier, log)
+        closed_ms = successor_ms.get((author.serial, priority), math.inf)
+        successor_ms[author.serial, priority] = log.genesis.time_ms
+        # The office publishes revocations, and gateways publish acknowledgements.
+        is_venue_wide = not author.roles.isdisjoint((Role.MANAGER, Role.GATEWAY))
+        keys[log.log_id] = priority, not is_venue_wide, -closed_ms, -log.genesis.time_ms
+    return sorted(newest_first, key=lambda log: keys[log.log_id])
+
+
+def _age(log: LogState) -> tuple[int, int]:
+    """Order one author's logs, newest first. A genesis lists the earlier logs, which a reset clock cannot disturb."""
+    return -len(log.genesis.known_heads), -log.genesis.time_ms
