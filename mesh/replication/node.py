@@ -36,7 +36,7 @@ from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.broadcast_tree import BroadcastTrees
-from mesh.replication.durability import DurabilityTracker
+from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier, LogState
@@ -242,13 +242,17 @@ class Node:
         """Return the progress of catching up if this device is far behind its peers, otherwise None."""
         return self._backlog.current(now)
 
+    def own_replicas(self) -> list[OwnLogReplicas]:
+        """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""
+        return list(self._durability.own_logs(self.revocations))
+
     def status(self, now: float) -> NodeStatus:
         """Return a snapshot of local contents, each peer's sync progress, and the replicas of our own logs."""
         links = [
             LinkSnapshot(link_id, link.peer, link.zone, link.has) for link_id, link in self._links.items() if link.live
         ]
         offers = (PeerOffer(log_id, link, target) for log_id, link, target in self._fetches.offers())
-        return self._progress.status(links, offers, self._durability.own_logs(self.revocations), now)
+        return self._progress.status(links, offers, self.own_replicas(), now)
 
     # -- Links and messages ----------------------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from enum import Enum, StrEnum
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.replication.backlog import Backlog
 from reader.payments.table import HANDLERS
 
 
@@ -118,3 +119,5 @@ class ScreenState:
     currency: Currency
     seconds: float | None
     """Remaining display time, or None for a steady panel."""
+    backlog: Backlog | None = None
+    """The progress of catching up, while this device is far behind."""

@@ -4,7 +4,8 @@ A panel has a light, a title and an amount that are legible at arm's length, a s
 instruction for staff. An event gets a *transient* panel for a few seconds. The *steady* panel follows; it is derived
 from the machine's state alone, so it is also correct after a restart or a browser's reconnection.
 
-Panels do not show the network's state, which makes no difference to a sale.
+Panels do not show the network's state, which makes no difference to a sale. A reader that is far behind says so in
+place of READY.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, sentences
+from mesh.replication.backlog import Backlog
 from reader.display import assistance, balance_text, payment_panels
 from reader.display.lines import notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
@@ -91,10 +93,17 @@ def decided_tap_id(screen: Screen) -> bytes:
             return b""
 
 
-def steady_panel(state: TapState, currency: Currency, commands: tuple[str, ...], obstacle: str | None = None) -> Panel:
+def steady_panel(
+    state: TapState,
+    currency: Currency,
+    commands: tuple[str, ...],
+    obstacle: str | None = None,
+    backlog: Backlog | None = None,
+) -> Panel:
     """Return the panel for the current state.
 
     `commands` are the order and payment commands that this device offers. An `obstacle` is a reason to take no orders.
+    A `backlog` is not: it only changes the wording of the idle panel.
     """
     if currency is NO_CURRENCY and obstacle is None:
         staff = _("This device has no venue document yet, so nothing can be charged: connect it to another device.")
@@ -107,7 +116,7 @@ def steady_panel(state: TapState, currency: Currency, commands: tuple[str, ...],
         return panel
     match phase:
         case Idle():
-            return _idle(state, currency, new_orders, obstacle)
+            return _idle(state, currency, new_orders, obstacle, backlog)
         case Armed(basket=basket):
             return _armed(phase, currency, (*payment_choices(basket.order, commands), Choice.CANCEL))
         case Unfinished(intent=intent):
@@ -140,7 +149,9 @@ def _resting_phase(state: TapState) -> Phase:
             return phase
 
 
-def _idle(state: TapState, currency: Currency, new_orders: tuple[str, ...], obstacle: str | None) -> Panel:
+def _idle(
+    state: TapState, currency: Currency, new_orders: tuple[str, ...], obstacle: str | None, backlog: Backlog | None
+) -> Panel:
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))
@@ -148,7 +159,13 @@ def _idle(state: TapState, currency: Currency, new_orders: tuple[str, ...], obst
         return Panel(Light.AMBER, _("CLOSED"), "", _("Please order at another bar."), obstacle)
     choices = new_orders if state.last_sale is None else (*new_orders, Choice.VOID, Choice.RECEIPT)
     attendee = _("Hold your wristband to the reader to see what is on it.")
-    return Panel(Light.PLAIN, _("READY"), "", attendee, choices=choices, asks_for_wristband=True)
+    if backlog is None:
+        title, staff = _("READY"), ""
+    elif backlog.is_stalled:
+        title, staff = _("CATCHING UP"), _("You can sell. Earlier sales will load when the network is back.")
+    else:
+        title, staff = _("CATCHING UP"), _("You can sell. Earlier sales are still loading.")
+    return Panel(Light.PLAIN, title, "", attendee, staff, choices, asks_for_wristband=True)
 
 
 def _armed(phase: Armed, currency: Currency, choices: tuple[str, ...]) -> Panel:

@@ -16,6 +16,7 @@ from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.net.network import Endpoint
+from mesh.shell.service.catch_up import CatchUpReporter
 from mesh.shell.service.notice_text import author_name
 from mesh.shell.service.program import Program
 from mesh.shell.system.garbage_collector import GcPauseTimer
@@ -122,6 +123,7 @@ class _ReaderApp:
         recorder = LatencyRecorder(runtime.monotonic_us, lambda: self.gc_pauses.total_us)
         self._console = LineDisplay(program, venue)
         self._console.takes_wristbands = equipment.takes_wristbands
+        self._catch_up = CatchUpReporter(device, program.output)
         self._live = LiveScreen(
             machine=lambda: self.tap_loop.machine,
             currency=lambda: venue.currency,
@@ -130,6 +132,7 @@ class _ReaderApp:
             painted=self._on_painted,
             obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
             takes_wristbands=equipment.takes_wristbands,
+            backlog=lambda: self._catch_up.backlog,
         )
         self._statement_times = StatementTimes(device, self._live)
         printers = [] if equipment.printing is None else [equipment.printing]
@@ -160,6 +163,7 @@ class _ReaderApp:
                 self._equipment.payment_choices,
                 prints=self._equipment.printing is not None,
                 courier_by=self._fiscal.courier_by,
+                backlog=lambda: self._catch_up.backlog,
             )
             for server in await _open_page_servers(self._program, screens, self._live, touches, info):
                 nursery.start_soon(server.run)
@@ -171,7 +175,7 @@ class _ReaderApp:
 
     def start_background_tasks(self, nursery: trio.Nursery) -> None:
         device = self._program.device
-        for task in (self._statement_times.run, *self._equipment.tasks):
+        for task in (self._statement_times.run, self._catch_up.run, *self._equipment.tasks):
             nursery.start_soon(task)
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
@@ -228,7 +232,7 @@ async def _shut_down(program: Program, machine: TapState) -> None:
     node = program.device.node
     with trio.move_on_after(SHUTDOWN_SYNC_S_MAX):
         while True:
-            is_replicated = all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs)
+            is_replicated = all(log.kept_by_one == log.head_seq for log in node.own_replicas())
             is_forwarding = any(uplink.reached and uplink.remaining() for uplink in program.device.uplinks)
             if (is_replicated or not program.network.links) and not is_forwarding:
                 return
@@ -269,12 +273,17 @@ async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpRe
 
 
 async def verify_acknowledgements(device: Device) -> None:
-    """Verify settlement acknowledgements between taps, one signature at a time, so that no tap has to wait for it."""
+    """Verify settlement acknowledgements between taps, one signature at a time, so that no tap has to wait for it.
+
+    While a backlog is arriving, most of them would be superseded a moment later, so they are verified slowly.
+    """
     while True:
         await device.precedence.yield_to_tap()
         with device.views.changing:
             busy = device.views.receipts.verify_next()
-        await trio.sleep(0 if busy else ACKNOWLEDGEMENT_POLL_S)
+        backlog = device.node.backlog(trio.current_time())
+        is_receiving = backlog is not None and not backlog.is_stalled
+        await trio.sleep(0 if busy and not is_receiving else ACKNOWLEDGEMENT_POLL_S)
 
 
 OPERATION_BY_CHOICE: Final[Mapping[Choice, Operation]] = {

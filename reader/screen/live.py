@@ -10,6 +10,7 @@ import trio
 
 from mesh.core.currency import Currency
 from mesh.messages import join
+from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
@@ -45,6 +46,7 @@ class LiveScreen:
         obstacle: Callable[[], str | None] = lambda: None,
         *,
         takes_wristbands: bool = True,
+        backlog: Callable[[], Backlog | None] = lambda: None,
     ) -> None:
         """`sells` returns the offered commands, and `obstacle` a reason to take no orders.
 
@@ -52,7 +54,7 @@ class LiveScreen:
         """
         self._machine, self._currency, self._sells, self._obstacle = machine, currency, sells, obstacle
         self._now_us, self._painted = now_us, painted
-        self._takes_wristbands = takes_wristbands
+        self._takes_wristbands, self._backlog = takes_wristbands, backlog
         self.number = 0
         self._since_us = 0
         self._transient: _TransientPanel | None = None
@@ -111,30 +113,36 @@ class LiveScreen:
         self._changed = trio.Event()
 
     def current(self) -> ScreenState:
-        currency = self._currency()
-        steady = panels.steady_panel(self._machine(), currency, self._sells(), self._obstacle())
+        currency, backlog = self._currency(), self._backlog()
+        steady = panels.steady_panel(self._machine(), currency, self._sells(), self._obstacle(), backlog)
         if not self._takes_wristbands:
             steady = panels.without_wristbands(steady)
         transient = self._transient
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         if transient is None or remaining_us <= 0:
-            return ScreenState(self.number, steady, self._sound, self._last, currency, None)
+            return ScreenState(self.number, steady, self._sound, self._last, currency, None, backlog)
         panel = replace(transient.panel, choices=steady.choices)
         if steady.amount and not panel.amount and not panel.attendee:
             # Keep the waiting order visible behind a message for staff.
             panel = replace(panel, attendee=join(": ", (steady.title, steady.amount)))
         last = "" if transient.is_result else self._last
-        return ScreenState(self.number, panel, self._sound, last, currency, remaining_us / _US)
+        return ScreenState(self.number, panel, self._sound, last, currency, remaining_us / _US, backlog)
 
-    async def follow(self, *, reports_paint: bool = False) -> AsyncGenerator[ScreenState, None]:
-        """Yield the current state whenever it differs from the one that this viewer last received."""
-        last_sent: tuple[int, Panel] | None = None
+    async def follow(
+        self, *, reports_paint: bool = False, shows_progress: bool = False
+    ) -> AsyncGenerator[ScreenState, None]:
+        """Yield the current state whenever it differs from the one that this viewer last received.
+
+        A change of the backlog alone counts only with `shows_progress`, because a page redraws its buttons each time.
+        """
+        last_sent: tuple[int, Panel, Backlog | None] | None = None
         self._paint_reporters += reports_paint
         try:
             while True:
                 changed, state = self._changed, self.current()
-                if last_sent != (state.number, state.panel):
-                    last_sent = state.number, state.panel
+                shown = state.number, state.panel, state.backlog if shows_progress else None
+                if last_sent != shown:
+                    last_sent = shown
                     yield state
                     continue
                 with trio.move_on_after(min(REFRESH_S, state.seconds or REFRESH_S)):

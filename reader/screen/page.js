@@ -47,6 +47,7 @@ class App {
   onState(state) {
     const isNew = this.state.number !== undefined && state.number !== this.state.number;
     if (state.number !== this.state.number) this.submenu = "";
+    if (!state.behind !== !this.state.behind) this.poll();
     this.state = state;
     this.since = performance.now();
     this.trackSent(isNew);
@@ -111,6 +112,7 @@ class App {
     alone.classList.toggle("due", !!about.courier_by);
     // Both do not fit, and a courier resolves both.
     setText(here, about.here_only_minor && !about.courier_by ? TEXTS.hereOnly(this.money(about.here_only_minor)) : "");
+    this.drawCatchUp(about.catch_up_percent ?? null);
     // An order in progress keeps its price list.
     if (about.list !== this.prices.list && this.order.isEmpty) {
       const prices = await fetchJson("/prices");
@@ -221,6 +223,12 @@ class App {
 
   // -- Drawing --
 
+  drawCatchUp(percent) {
+    query(".catch-up").hidden = percent === null;
+    setText(query(".catch-up span"), percent === null ? "" : TEXTS.catchingUp(percent));
+    query(".catch-up progress").value = percent ?? 0;
+  }
+
   money(minor) {
     const { decimals } = this.state;
     return `${minor < 0 ? "−" : ""}${(Math.abs(minor) / 10 ** decimals).toFixed(decimals)}`;
@@ -266,8 +274,10 @@ class App {
     }
     if (state.number === this.read) return showCard({ number: state.number });
     const idle = this.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : this.hasPrices ? TEXTS.touch : "";
+    // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
+    const isIdle = isFree && (!staff || (state.behind && !state.ms && state.last));
     showCard({
-      light, number: state.number, sum: amount, guest: attendee, staff: isFree && !staff ? idle : staff,
+      light, number: state.number, sum: amount, guest: attendee, staff: isIdle ? idle : staff,
       word: light === "plain" ? word.slice(0, 1) + word.slice(1).toLowerCase() : word,
       part: state.part, table: state.table, qr: state.qr, actions: this.actions(),
     });

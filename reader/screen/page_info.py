@@ -17,6 +17,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import LineKind, SaleBody, decode_sale
+from mesh.replication.backlog import Backlog
 from mesh.shell.devices.device import Device
 from mesh.shell.service.status import StatusReporter
 from mesh.views.lists.stock import stock_levels_at
@@ -46,8 +47,9 @@ class PageInfo:
         *,
         prints: bool = False,
         courier_by: Callable[[], str] = str,
+        backlog: Callable[[], Backlog | None] = lambda: None,
     ) -> None:
-        self._courier_by = courier_by
+        self._courier_by, self._backlog = courier_by, backlog
         self._device, self._register, self._has_network = device, register, has_network
         self._order_commands, self._payment_commands, self._prints, self._reporter = (
             order_commands,
@@ -70,6 +72,7 @@ class PageInfo:
 
     def about(self) -> RegisterInfo:
         self._polled.set()
+        backlog = self._backlog()
         return RegisterInfo(
             name=self._device.certificate.name,
             minute=minute_now(),
@@ -85,6 +88,7 @@ class PageInfo:
             list=catalogue_id(self._device.views.catalogue.current()),
             is_test=self._device.identity.root.is_test,
             left=self._low_stock,
+            catch_up_percent=None if backlog is None else backlog.percent,
         )
 
     async def run(self) -> None:

@@ -109,6 +109,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "qr": panel.qr,
             "table": panel.table,
             "refuses": panel.is_rejection,
+            "behind": state.backlog is not None,
             "sound": None if state.sound is None else state.sound.value,
             "last": translate(state.last),
             "currency": state.currency.code,
@@ -161,6 +162,8 @@ class RegisterInfo:
     is_test: bool = False
     left: Mapping[int, int] = field(default_factory=dict)
     """Remaining quantity by product number, for products that are low in stock."""
+    catch_up_percent: int | None = None
+    """The progress of catching up, while the reader is far behind."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from rich.segment import Segment, Segments
 from rich.text import Text
 
 from mesh.errors import LocalError
+from mesh.replication.backlog import Backlog
 from mesh.shell.system.standard_output import drain_standard_output
 from reader.display.panel_parts import Light, ScreenState, Sound, command_examples
 from reader.screen.live import LiveScreen
@@ -94,6 +95,8 @@ def draw(console: Console, state: ScreenState, width: int, height: int) -> str:
     footers = [Text(f" {'   '.join(usual)}{last}", no_wrap=True, overflow="ellipsis")]
     if rare and has_room:
         footers.insert(0, Text(f" {'   '.join(rare)}", no_wrap=True, overflow="ellipsis"))
+    if state.backlog is not None:
+        footers.insert(0, _progress_bar(state.backlog, width))
     height -= len(footers)
     rich_style, options = console.get_style(style), console.options.update(width=width, justify="center")
     rows = console.render_lines(Group(*body), options, style=rich_style)[:height]
@@ -103,6 +106,12 @@ def draw(console: Console, state: ScreenState, width: int, height: int) -> str:
     for footer in footers:
         rows += console.render_lines(footer, options.update(justify="left"), style=rich_style)[:1]
     return "".join(f"\x1b[{number};1H{_text_of(console, row)}" for number, row in enumerate(rows, start=1))
+
+
+def _progress_bar(backlog: Backlog, width: int) -> Text:
+    label = f" catching up {backlog.percent:2}% "
+    length = max(0, width - len(label) - 1)
+    return Text(label + ("█" * (length * backlog.percent // 100)).ljust(length, "░"), no_wrap=True, overflow="ellipsis")
 
 
 def _amount(amount: str, width: int) -> list[Text]:
@@ -141,7 +150,7 @@ class TerminalView:
         sounded_number = self._live.number
         await trio.to_thread.run_sync(drain_standard_output, abandon_on_cancel=True)
         try:
-            async with aclosing(self._live.follow()) as states:
+            async with aclosing(self._live.follow(shows_progress=True)) as states:
                 async for state in states:
                     await _write(self._frame(state))
                     if state.number != sounded_number and state.sound is not None:

@@ -28,6 +28,7 @@ export const TEXTS = {
   noNetwork: _("No network"),
   isTest: _("TEST"),
   courierBy: (time) => _("Courier by {time}", { time }),
+  catchingUp: (percent) => _("Catching up: {percent}%", { percent }),
   hereOnly: (amount) => _("{amount} only here", { amount }),
 
   // Keys

@@ -18,7 +18,7 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.currency import Currency
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
@@ -27,6 +27,7 @@ from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, P
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
+from mesh.shell.service.catch_up import backlog_alert, backlog_fields
 from mesh.shell.service.notice_text import author_name, roles
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import read_stored_state
@@ -64,6 +65,9 @@ class StatusReporter:
         node = device.node.status(trio.current_time())
         own = await self._own(node.own_logs)
         now_s, fiscal = trio.current_time(), device.fiscal()
+        backlog, alerts = device.node.backlog(now_s), [*device.alerts.current(), *output_alerts()]
+        if backlog is not None:
+            alerts.append(backlog_alert(backlog, sells=bool(device.certificate.roles & SELLING)))
         return {
             **_header(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
             "zone": device.node.zone,
@@ -76,13 +80,15 @@ class StatusReporter:
             "peers": [_peer(peer, now_s) for peer in sorted(node.peers, key=lambda peer: peer.peer.name)],
             "coming": {"entries": node.coming.entries, "bytes": node.coming.bytes},
             "missing": self._missing(node),
+            "catch_up": None if backlog is None else backlog_fields(backlog),
+            "unverified_entries": device.verifier.pending,
             "stopped": _stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
             "open": _open_bars(device.views, {device.certificate.serial}, node.peers, device.surroundings.unix_ms()),
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
             "own": own,
-            "warnings": alerts_json([*device.alerts.current(), *output_alerts()]),
+            "warnings": alerts_json(alerts),
             **({} if fiscal is None else {"fiscal": fiscal}),
         }
 
@@ -102,7 +108,7 @@ class StatusReporter:
     async def money_at_risk(self) -> MoneyAtRisk:
         """Sum the transactions that exist only on this device."""
         at_risk = MoneyAtRisk()
-        for log in self._device.node.status(trio.current_time()).own_logs:
+        for log in self._device.node.own_replicas():
             if self._device.node.frontier.logs[log.log_id].genesis.lane is Lane.MONEY:
                 at_risk += await self._sum_unreplicated(log, self._safe_seq(log))
         return at_risk
@@ -170,6 +176,8 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
         **dict.fromkeys(("peers", "beyond_caps", "carried", "upstreams"), ()),
         "coming": {"entries": 0, "bytes": 0},
         "missing": {"logs": 0, "entries": 0, "named": []},
+        "catch_up": None,
+        "unverified_entries": 0,
         "stopped": _stopped_readers(views),
         "open": _open_bars(views, (), (), now_ms),
         "own": _own_fields(MoneyAtRisk(), None, now_ms, []),
@@ -376,7 +384,7 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         **_header(root, certificate, now_ms, running=False),
         "zone": None,
         "held": {"entries": state.entries, "logs": state.logs, "bytes": _disk_usage(directory), "digest": None},
-        **dict.fromkeys(("peers", "coming", "missing", "upstreams")),
+        **dict.fromkeys(("peers", "coming", "missing", "catch_up", "unverified_entries", "upstreams")),
         "stopped": _stopped_readers(state.views),
         "beyond_caps": None,
         "carried": _courier_loads(state.views),

@@ -15,6 +15,7 @@ TEST_EVENT: Final = "TEST EVENT: sales made here are not real"
 LINE_CHARS: Final = 80
 _NAME_CHARS: Final = 20
 _ZONE_CHARS: Final = 10
+_BAR_CHARS: Final = 40
 _LOGS_SHOWN: Final = 5
 _TAPS_SHOWN: Final = 5
 _BARS_SHOWN: Final = 5
@@ -60,7 +61,10 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
     yield f"holds {stored['entries']:,} entries of {_count(stored['logs'], 'log')} ({size} on disk)"
     if status["running"]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
-        yield from _missing(status["missing"], status["coming"])
+        if catch_up := status.get("catch_up"):
+            yield _catch_up(catch_up)
+        if status["missing"]["logs"] or not catch_up:
+            yield from _missing(status["missing"], status["coming"])
     else:
         yield "peers: unknown, because no process is using this device"
     yield from _open_bars(status.get("open", _NO_BARS))
@@ -106,6 +110,13 @@ def _peers(peers: Sequence[StatusDocument], upstreams: Sequence[StatusDocument])
             f"{peer['they_lack']['entries']:>10,} {peer['we_lack']['entries']:>9,}  "
             f"{'in step' if peer['in_step'] else planned}"
         )
+
+
+def _catch_up(catch_up: StatusDocument) -> str:
+    filled = catch_up["percent"] * _BAR_CHARS // 100
+    return (
+        f"CATCHING UP [{'#' * filled:<{_BAR_CHARS}}] {catch_up['percent']}%{', stalled' if catch_up['stalled'] else ''}"
+    )
 
 
 def _missing(missing: StatusDocument, coming: StatusDocument) -> Iterator[str]:

@@ -11,16 +11,20 @@ from typing import Final
 import pytest
 
 from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.replication.backlog import Backlog
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Choice, Light, Panel
+from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
 from reader.messages import type_or_touch
 from reader.screen.page_protocol import RegisterInfo
+from reader.tap.phases import Idle
+from reader.tap.state import TapState
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.measured import wrong
 from tests.menu import OFTEN, products
-from tests.still_page import StillPage, still_page
+from tests.still_page import EUR, StillPage, still_page
 
 GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
@@ -149,6 +153,23 @@ def test_courier_deadline_is_shown_during_a_sale(browser):
             for panel in PANELS[:3]:
                 still.says(panel)
                 assert Fingers(still.page).text(".due") == "Courier by 05:54"
+                found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("many", [0, 8])
+def test_catch_up_progress_fits_into_a_full_status_line(browser, many):
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], list="01" * 8)
+    about = replace(about, is_test=True, catch_up_percent=42)
+    idle = steady_panel(TapState(Idle(), ()), EUR, SELLS, backlog=Backlog(58_000, 100_000, is_stalled=True))
+    found = []
+    with still_page(browser, products(many) if many else (), about) as still:
+        for width, height in (*SIZES, (390, 844)):
+            still.page.resize(width, height)
+            for panel in (idle, *PANELS[1:3]):
+                still.says(panel)
+                assert Fingers(still.page).text(".catch-up") == "Catching up: 42%"
                 found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
     assert not found, "\n".join(found)
 
