@@ -22,6 +22,7 @@ from typing import Final
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.log_flags import LogFlag, flagged_nonce
 from mesh.core.signing import Domain
 from mesh.entries.packed_record import mac
 from mesh.entries.tap_body import AbortBody, TapBody
@@ -66,12 +67,16 @@ class LogWriter:
         *,
         number: int = 0,
         known: Sequence[LogWriter] = (),
+        time_ms: int = NOON_MS,
+        flags: LogFlag | None = None,
     ) -> None:
         """Open log `number` of `device` in `lane`; its genesis names the heads of the logs in `known`."""
         self.device = device
-        self.time_ms = NOON_MS
+        self.time_ms = time_ms
         heads = [KnownHead(log.log_id, log.head_seq, log.head_id) for log in known]
         nonce = derive_seed(device.certificate.serial, lane, number)[:16]
+        if flags is not None:
+            nonce = flagged_nonce(flags, nonce)
         body = encode_genesis(device.certificate.der, nonce, lane, heads)
         self.log_id: bytes = b""
         self.entries: list[bytes] = []

@@ -11,7 +11,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -27,7 +27,7 @@ BACKLOG_BATCH_ENTRIES_MIN: Final = 3
 """Smaller batches are ordinary live traffic, such as a tap with its sale, which any peer can relay."""
 STALLED_S: Final = 15.0
 REFRESH_S: Final = 0.5
-"""The backlog is counted at most this often."""
+"""A backlog is counted again at most this often. Falling behind is noticed at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +59,9 @@ class _Peer:
 class BacklogMonitor:
     """Tracks peers by certificate serial. `missing_entries` counts what is worth fetching of a log, up to a head."""
 
-    def __init__(self, missing_entries: Callable[[bytes, Position], int]) -> None:
+    def __init__(self, missing_entries: Callable[[bytes, Position], int], revoked: Container[int] = ()) -> None:
         self._missing_entries = missing_entries
+        self._revoked = revoked
         self._peers: dict[int, _Peer] = {}
         self._backlog: Backlog | None = None
         self._counted_at = -math.inf
@@ -70,6 +71,8 @@ class BacklogMonitor:
         heads = (self._peers.get(serial) or self._peers.setdefault(serial, _Peer())).heads
         if log_id in heads or len(heads) < LOGS_MAX:
             heads[log_id] = max(head, heads.get(log_id, head))
+        if self._backlog is None:
+            self._counted_at = -math.inf
 
     def on_delivered(self, serial: int, entries: int, now: float) -> None:
         """Record a batch of new entries from a peer."""
@@ -79,10 +82,6 @@ class BacklogMonitor:
         peer.delivered_entries += entries
         if peer.delivered_entries >= CREDIBLE_ENTRIES:
             peer.delivered_entries, peer.credible_until, peer.is_expired = 0, math.inf, False
-
-    def forget(self, serial: int) -> None:
-        """Disregard what a revoked peer advertised."""
-        self._peers.pop(serial, None)
 
     def current(self, now: float) -> Backlog | None:
         """Return the progress if the device is far behind, otherwise None. Call regularly: it also frees memory."""
@@ -102,6 +101,9 @@ class BacklogMonitor:
     def _lead(self, serial: int, now: float) -> int:
         """Return a peer's lead, or 0 if it is not credible. Discard the heads that no longer count."""
         peer = self._peers[serial]
+        if serial in self._revoked:
+            del self._peers[serial]
+            return 0
         if now >= peer.credible_until:
             if not peer.is_expired:
                 # Later advertisements are kept, and count as soon as the peer delivers.

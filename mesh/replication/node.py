@@ -89,7 +89,7 @@ class Node:
         """Disables the courier role's zone bridging: a courier on foot is in one zone at a time."""
         self._links: dict[int, PeerState] = {}
         self._fetches = FetchScheduler(self._needs_no_request, self.frontier.missing_entries)
-        self._backlog = BacklogMonitor(self._fetchable_entries)
+        self._backlog = BacklogMonitor(self._fetchable_entries, self.revocations)
         self._trees = BroadcastTrees(self._ingester.own)
         self._announcer = Announcer(self.frontier, self._ingester.own, identity.serial, self._trees.hops)
         self._plumtree = Plumtree(self.frontier, self._links, self._ingester.own, self._trees, self._announcer)
@@ -282,8 +282,6 @@ class Node:
     def _drop_revoked(self, effects: list[Effect]) -> None:
         """Close the links to revoked peers, and cancel the transfers to them in `effects`."""
         revoked_links = {link_id for link_id, link in self._links.items() if link.peer.serial in self.revocations}
-        for serial in self.revocations.serials():
-            self._backlog.forget(serial)
         effects[:] = [
             effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in revoked_links
         ]

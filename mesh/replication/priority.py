@@ -67,8 +67,8 @@ def in_transfer_order(frontier: Frontier, log_ids: Iterable[bytes]) -> list[LogS
         closed_ms = successor_ms.get((author.serial, priority), math.inf)
         successor_ms[author.serial, priority] = log.genesis.time_ms
         # The office publishes revocations, and gateways publish acknowledgements.
-        is_venue_wide = not author.roles.isdisjoint((Role.MANAGER, Role.GATEWAY))
-        keys[log.log_id] = priority, not is_venue_wide, -closed_ms, -log.genesis.time_ms
+        role_rank = 0 if Role.MANAGER in author.roles else 1 if Role.GATEWAY in author.roles else 2
+        keys[log.log_id] = priority, role_rank, -closed_ms, -log.genesis.time_ms
     return sorted(newest_first, key=lambda log: keys[log.log_id])
 
 

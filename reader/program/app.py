@@ -175,9 +175,10 @@ class _ReaderApp:
 
     def start_background_tasks(self, nursery: trio.Nursery) -> None:
         device = self._program.device
-        for task in (self._statement_times.run, self._catch_up.run, *self._equipment.tasks):
+        for task in (self._statement_times.run, *self._equipment.tasks):
             nursery.start_soon(task)
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
+        nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)

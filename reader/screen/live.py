@@ -91,7 +91,7 @@ class LiveScreen:
         if self._balance is balance and self._transient is not None:
             table = tuple((time, *row[1:]) for time, row in zip(times, self._transient.panel.table, strict=True))
             self._transient = replace(self._transient, panel=replace(self._transient.panel, table=table))
-            self._wake()
+            self.refresh()
 
     def _is_showing_result(self) -> bool:
         return self._transient is not None and self._transient.is_result and self._now_us() < self._transient.until_us
@@ -106,9 +106,10 @@ class LiveScreen:
             self._transient = _TransientPanel(panel, self._since_us + round(seconds * _US), bool(tap_id))
             if tap_id:
                 self._last = join(" ", (panel.title, panel.amount))
-        self._wake()
+        self.refresh()
 
-    def _wake(self) -> None:
+    def refresh(self) -> None:
+        """Make the viewers look at the current state again."""
         self._changed.set()
         self._changed = trio.Event()
 

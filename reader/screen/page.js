@@ -224,9 +224,11 @@ class App {
   // -- Drawing --
 
   drawCatchUp(percent) {
-    query(".catch-up").hidden = percent === null;
-    setText(query(".catch-up span"), percent === null ? "" : TEXTS.catchingUp(percent));
-    query(".catch-up progress").value = percent ?? 0;
+    const [figure, bar] = [".catch-up", ".status progress"].map(query);
+    figure.hidden = bar.hidden = percent === null;
+    bar.value = percent ?? 0;
+    bar.ariaLabel = TEXTS.catchingUp(bar.value);
+    setText(figure, bar.ariaLabel);
   }
 
   money(minor) {

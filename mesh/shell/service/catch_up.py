@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import SELLING
-from mesh.replication.backlog import REFRESH_S, Backlog
+from mesh.replication.backlog import Backlog
 from mesh.shell.devices.device import Device
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json, Output
 
+POLL_S: Final = 0.25
 TEXT_STEP_PERCENT: Final = 10
 """The text output reports progress in steps of this size. JSON lines report every percent."""
 
@@ -50,16 +52,16 @@ class CatchUpReporter:
         self._device, self._output = device, output
         self.backlog: Backlog | None = None
 
-    async def run(self) -> None:
+    async def run(self, on_change: Callable[[], None]) -> None:
         while True:
             await self._device.precedence.yield_to_tap()
-            self.update(self._device.node.backlog(trio.current_time()))
-            await trio.sleep(REFRESH_S)
+            previous, self.backlog = self.backlog, self._device.node.backlog(trio.current_time())
+            if _step(self.backlog, 1) != _step(previous, 1):
+                self._emit(previous, self.backlog)
+                on_change()
+            await trio.sleep(POLL_S)
 
-    def update(self, backlog: Backlog | None) -> None:
-        previous, self.backlog = self.backlog, backlog
-        if _step(backlog, 1) == _step(previous, 1):
-            return
+    def _emit(self, previous: Backlog | None, backlog: Backlog | None) -> None:
         if backlog is None:
             # Not "up to date": a few entries may remain, or the peer that advertised them may be gone for good.
             self._output.emit("catch_up", "no longer known to be far behind", behind=False)

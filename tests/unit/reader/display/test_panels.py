@@ -11,6 +11,7 @@ from rich.console import Console
 
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
+from mesh.replication.backlog import Backlog
 from reader.display.notices import notice_style
 from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound
 from reader.display.panels import transient_panel
@@ -180,6 +181,21 @@ def test_terminal_lists_till_commands_if_there_is_room(world):
         rows = re.split(r"\x1b\[\d+;1H", drawn)[1:]
         assert len(rows) == height and "sale 6.50   topup 20.00" in rows[-1]
         assert ("refund 3.00   payout   correct   issue   reissue 3f9a-77c2" in rows[-2]) is listed
+
+
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_reader_that_is_far_behind_shows_progress_instead_of_ready_and_takes_orders(world, is_stalled):
+    machine, backlog = world.counter("bar").machine, Backlog(58_000, 100_000, is_stalled)
+    live = LiveScreen(lambda: machine, lambda: EUR, lambda: BOTH, lambda: 0, backlog=lambda: backlog)
+    panel = live.current().panel
+    assert (panel.light, panel.title, panel.choices) == (Light.PLAIN, "CATCHING UP", BOTH)
+    assert panel.staff.startswith("You can sell.") and ("network" in panel.staff) is is_stalled
+    console = Console(force_terminal=True, color_system=None, width=80)
+    for height in (22, 8):
+        rows = re.split(r"\x1b\[\d+;1H", draw(console, live.current(), 80, height))[1:]
+        assert len(rows) == height and rows[-2].startswith(" catching up 42% █")
+    backlog = None
+    assert live.current().panel.title == "READY"
 
 
 def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):

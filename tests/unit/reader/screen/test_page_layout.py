@@ -158,10 +158,10 @@ def test_courier_deadline_is_shown_during_a_sale(browser):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("many", [0, 8])
-def test_catch_up_progress_fits_into_a_full_status_line(browser, many):
-    about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], list="01" * 8)
-    about = replace(about, is_test=True, catch_up_percent=42)
+@pytest.mark.parametrize(("many", "has_network"), [(0, True), (8, True), (8, False)])
+def test_catch_up_progress_fits_into_the_status_line(browser, many, has_network):
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, has_network, 0 if has_network else 41250, "", False, SELLS, ())
+    about = replace(about, list="01" * 8, is_test=True, catch_up_percent=42)
     idle = steady_panel(TapState(Idle(), ()), EUR, SELLS, backlog=Backlog(58_000, 100_000, is_stalled=True))
     found = []
     with still_page(browser, products(many) if many else (), about) as still:
@@ -169,7 +169,9 @@ def test_catch_up_progress_fits_into_a_full_status_line(browser, many):
             still.page.resize(width, height)
             for panel in (idle, *PANELS[1:3]):
                 still.says(panel)
-                assert Fingers(still.page).text(".catch-up") == "Catching up: 42%"
+                shown = "[...document.querySelectorAll('.catch-up, progress')].filter((one) => one.offsetWidth)"
+                texts = still.page.run(f"{shown}.map((one) => one.value ?? one.textContent)")
+                assert texts == (["Catching up: 42%", 42] if has_network else [42])
                 found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
     assert not found, "\n".join(found)
 
