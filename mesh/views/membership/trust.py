@@ -13,13 +13,15 @@ The result does not depend on the order or repetition of the inputs. In the publ
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
 from mesh.core.revocation import Revocations, RevocationStatement
 from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.views.membership.entry_ids import EntryIds, Span, ancestor_spans, last_common_seq, lies_on, open_pages
+from mesh.views.tables import Tables
 
 _ID_BYTES = HASH_PREFIX_BYTES
 _CONTRADICTIONS_MAX = 7
@@ -27,44 +29,11 @@ _CONTRADICTIONS_MAX = 7
 
 
 @dataclass(slots=True)
-class _Segment:
-    """Consecutive entries of one chain, as concatenated id prefixes. `prev` identifies the entry before the first."""
-
-    first_seq: int
-    prev: bytes
-    ids: bytearray
-
-    @property
-    def end_seq(self) -> int:
-        """The seq after the last."""
-        return self.first_seq + len(self.ids) // _ID_BYTES
-
-    def id_at(self, seq: int) -> bytes:
-        offset = (seq - self.first_seq) * _ID_BYTES
-        return bytes(self.ids[offset : offset + _ID_BYTES])
-
-    def contains(self, seq: int, identifier: bytes) -> bool:
-        return self.first_seq <= seq < self.end_seq and self.id_at(seq) == identifier
-
-    def follows(self, other: _Segment) -> bool:
-        return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-_ID_BYTES:])
-
-
-@dataclass(frozen=True, slots=True)
-class _Span:
-    """The part of a segment, `first_seq` to `last_seq` inclusive, that leads up to a cutoff."""
-
-    segment: _Segment
-    first_seq: int
-    last_seq: int
-
-
-@dataclass(slots=True)
 class _Log:
     serial: int
+    ids: EntryIds
     contested_from: int | None = None
-    segments: list[_Segment] = field(default_factory=list)
-    chains: tuple[tuple[_Span, ...], ...] | None = None
+    chains: tuple[tuple[Span, ...], ...] | None = None
     """The cached ancestors of each effective cutoff; None if stale."""
 
 
@@ -84,7 +53,8 @@ class LogTrust:
 class TrustView:
     """The trust status of all logs. `version` increases whenever an entry's status may have changed."""
 
-    def __init__(self) -> None:
+    def __init__(self, tables: Tables | None = None) -> None:
+        self._pages = open_pages(tables or Tables())
         self.revocations = Revocations()
         self.version = 0
         self._logs: dict[bytes, _Log] = {}
@@ -93,7 +63,8 @@ class TrustView:
 
     def open_log(self, log_id: bytes, serial: int) -> None:
         """Register a log's author. Call this before folding any of its entries."""
-        self._logs.setdefault(log_id, _Log(serial))
+        if log_id not in self._logs:
+            self._logs[log_id] = _Log(serial, EntryIds(log_id, self._pages))
 
     def fold(self, run: EntryBatch) -> None:
         """Add a batch of an opened log of any lane."""
@@ -102,11 +73,12 @@ class TrustView:
     def hold(self, log_id: bytes, first_seq: int, prev: bytes, ids: Sequence[bytes]) -> None:
         """Record the ids of consecutive entries of an opened log. Known entries are skipped."""
         log = self._logs[log_id]
-        new = _Segment(first_seq, prev[:_ID_BYTES], bytearray().join([identifier[:_ID_BYTES] for identifier in ids]))
-        if not _add_segment(log.segments, new):
+        if log.serial not in self.revocations:
+            log.ids.add(first_seq, prev, ids)
             return
-        log.chains = None
-        if log.serial in self.revocations:
+        log.ids.segments()
+        if log.ids.add(first_seq, prev, ids):
+            log.chains = None
             self.version += 1
 
     def contest(self, log_id: bytes, from_seq: int) -> None:
@@ -131,7 +103,7 @@ class TrustView:
         if log.serial not in self.revocations:
             return log.contested_from is None or seq < log.contested_from
         identifier = entry_id[:_ID_BYTES]
-        return all(_lies_on(chain, seq, identifier) for chain in self._chains(log_id, log))
+        return all(lies_on(chain, seq, identifier) for chain in self._chains(log_id, log))
 
     def revision(self, log_id: bytes, seq: int, entry_id: bytes) -> int:
         """Return a monotonic version number for an entry's trust status; 0 if it was never in doubt.
@@ -174,72 +146,17 @@ class TrustView:
         revoked = log.serial in self.revocations
         cutoffs = self.revocations.cuts(log.serial, log_id)
         if revoked:
-            trusted_to = _last_common_seq(self._chains(log_id, log))
+            trusted_to = last_common_seq(self._chains(log_id, log))
         else:
-            last = max((segment.end_seq - 1 for segment in log.segments), default=-1)
+            last = max((segment.end_seq - 1 for segment in log.ids.segments()), default=-1)
             end = last if log.contested_from is None else min(last, log.contested_from - 1)
             trusted_to = end if end >= 0 else None
         return LogTrust(log.contested_from, revoked, cutoffs, trusted_to)
 
-    def _chains(self, log_id: bytes, log: _Log) -> tuple[tuple[_Span, ...], ...]:
+    def _chains(self, log_id: bytes, log: _Log) -> tuple[tuple[Span, ...], ...]:
         if log.chains is None:
             cutoffs = self.revocations.cuts(log.serial, log_id)
             log.chains = tuple(
-                () if cutoff is None else tuple(_ancestor_spans(log.segments, cutoff)) for cutoff in cutoffs
+                () if cutoff is None else tuple(ancestor_spans(log.ids.segments(), cutoff)) for cutoff in cutoffs
             )
         return log.chains
-
-
-def _add_segment(segments: list[_Segment], new: _Segment) -> bool:
-    """Insert the unknown part of `new`, merging it with adjacent segments. Return False if all of it was known."""
-    while (stored := _find_segment(segments, new.first_seq, new.id_at(new.first_seq))) is not None:
-        count = 0
-        while count * _ID_BYTES < len(new.ids) and stored.contains(
-            new.first_seq + count, new.id_at(new.first_seq + count)
-        ):
-            count += 1
-        if count * _ID_BYTES == len(new.ids):
-            return False
-        new = _Segment(new.first_seq + count, new.id_at(new.first_seq + count - 1), new.ids[count * _ID_BYTES :])
-    for segment in segments:
-        if new.follows(segment):
-            segment.ids += new.ids
-            new = segment
-            break
-    else:
-        segments.append(new)
-    for segment in segments:
-        if segment is not new and segment.follows(new):
-            new.ids += segment.ids
-            segments.remove(segment)
-            break
-    return True
-
-
-def _find_segment(segments: Iterable[_Segment], seq: int, identifier: bytes) -> _Segment | None:
-    return next((segment for segment in segments if segment.contains(seq, identifier)), None)
-
-
-def _ancestor_spans(segments: Sequence[_Segment], cutoff: Position) -> list[_Span]:
-    """Follow hash links back from a cutoff as far as they are stored, newest span first."""
-    spans: list[_Span] = []
-    seq, identifier = cutoff.seq, cutoff.id[:_ID_BYTES]
-    while seq >= 0 and (segment := _find_segment(segments, seq, identifier)) is not None:
-        spans.append(_Span(segment, segment.first_seq, seq))
-        seq, identifier = segment.first_seq - 1, segment.prev
-    return spans
-
-
-def _last_common_seq(chains: Sequence[Sequence[_Span]]) -> int | None:
-    """The last seq whose entry lies on every chain."""
-    if not all(chains):
-        return None
-    for span in chains[0]:
-        for seq in range(span.last_seq, span.first_seq - 1, -1):
-            if all(_lies_on(chain, seq, span.segment.id_at(seq)) for chain in chains[1:]):
-                return seq
-    return None
-
-
-def _lies_on(chain: Iterable[_Span], seq: int, identifier: bytes) -> bool:
-    return any(span.first_seq <= seq <= span.last_seq and span.segment.id_at(seq) == identifier for span in chain)

@@ -17,6 +17,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING
 from mesh.entries.fields import TIME_MS
+from mesh.views.tables import Table, Tables
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +43,15 @@ class _Log:
 class OpenBarsView:
     """The time spans of the logs of all selling devices."""
 
-    def __init__(self) -> None:
+    def __init__(self, tables: Tables | None = None) -> None:
+        self._spans: Table[tuple[int, int]] = (tables or Tables()).open("log time spans", decode=tuple)
         self._logs: dict[int, dict[bytes, _Log]] = {}
         """Logs by device serial and log id."""
+
+    def open_log(self, log_id: bytes, genesis: Genesis) -> None:
+        """Restore the log's time span, if a checkpoint has it."""
+        if (span := self._spans.get(log_id)) is not None:
+            self._logs.setdefault(genesis.certificate.serial, {})[log_id] = _Log(genesis, *span)
 
     def fold(self, run: EntryBatch, genesis: Genesis) -> None:
         """Add a batch of any lane. Devices that do not sell are ignored."""
@@ -56,6 +63,7 @@ class OpenBarsView:
         logs = self._logs.setdefault(genesis.certificate.serial, {})
         log = logs.setdefault(log_id, _Log(genesis, first_ms, last_ms))
         log.first_ms, log.last_ms = min(log.first_ms, first_ms), max(log.last_ms, last_ms)
+        self._spans[log_id] = log.first_ms, log.last_ms
 
     def heard_ms(self, but_for: int) -> int:
         """Return the newest timestamp of any selling device other than the serial `but_for`, or 0."""

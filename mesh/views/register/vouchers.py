@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
@@ -18,6 +18,7 @@ from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.voucher_number import is_voucher_number
+from mesh.views.tables import Tables
 
 VOUCHER_TENDER_PREFIX: Final = bytes([0x83, PaymentMethod.VOUCHER])
 """The first CBOR bytes of a voucher tender. Searching for them avoids decoding most other sales."""
@@ -40,11 +41,25 @@ class _VoucherTender:
     """The (log id, seq, entry id) of each entry for this sale, which may have been signed twice."""
 
 
+_Tenders: TypeAlias = dict[tuple[int | None, bytes], _VoucherTender]
+"""A voucher's payments and refunds, by the sale's author and nonce."""
+
+
+def _encode_tenders(tenders: _Tenders) -> object:
+    return [(*sale, tender.use, tender.about, list(tender.entries)) for sale, tender in tenders.items()]
+
+
+def _decode_tenders(rows: Any) -> _Tenders:
+    return {
+        (author, nonce): _VoucherTender(Redemption(*use), about, set(map(tuple, entries)))
+        for author, nonce, use, about, entries in rows
+    }
+
+
 class VouchersView:
-    def __init__(self, trust: TrustView) -> None:
+    def __init__(self, trust: TrustView, tables: Tables | None = None) -> None:
         self._trust = trust
-        self._tenders: defaultdict[bytes, dict[tuple[int | None, bytes], _VoucherTender]] = defaultdict(dict)
-        """Payments and refunds by voucher number, then by the sale's author and nonce."""
+        self._tenders = (tables or Tables()).open("vouchers", decode=_decode_tenders, encode=_encode_tenders)
 
     def fold(self, run: EntryBatch) -> None:
         """Add a batch of a selling device's money log."""
@@ -64,12 +79,13 @@ class VouchersView:
                 paid[tender.reference] += tender.amount_minor
         for number, amount_minor in paid.items():
             payment = _VoucherTender(Redemption(time_ms, log_id, sale.number, amount_minor), sale.about)
-            self._tenders[number].setdefault((author, sale.nonce), payment).entries.add((log_id, seq, entry_id))
+            tenders = self._tenders.edit(number, dict)
+            tenders.setdefault((author, sale.nonce), payment).entries.add((log_id, seq, entry_id))
 
     def uses(self, number: bytes) -> list[Redemption]:
         """Return the voucher's redemptions that were not fully refunded, oldest first."""
         net_paid, sales = defaultdict[tuple[int | None, bytes], int](int), dict[tuple[int | None, bytes], Redemption]()
-        for (author, nonce), tender in self._tenders.get(number, {}).items():
+        for (author, nonce), tender in (self._tenders.get(number) or {}).items():
             if all(self._trust.is_cut_off(*entry) for entry in tender.entries):
                 continue
             net_paid[author, tender.about or nonce] += tender.use.amount_minor

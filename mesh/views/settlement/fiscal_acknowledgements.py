@@ -9,26 +9,62 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark, VerifiedMark, decode_mark, verify_mark
 from mesh.errors import PeerError
 from mesh.limits import FISCAL_CLAIMS_MAX
+from mesh.views.tables import Tables
 
 _Precedence: TypeAlias = tuple[tuple[int, int], bytes]
+
+
+@dataclass(slots=True)
+class _Register:
+    unverified: dict[bytes, set[_Precedence]] = field(default_factory=dict)
+    """The backlog, by claimed certificate."""
+    verified: dict[bytes, VerifiedMark] = field(default_factory=dict)
+    """The newest, by certificate."""
+
+    def add(self, ack: FiscalMark, certificate: bytes, body: bytes) -> None:
+        known = self.verified.get(certificate)
+        if known is None or _precedence(known) < (ack.place, body):
+            self.unverified.setdefault(certificate, set()).add((ack.place, body))
+
+    def verify(self, root: VenueRoot) -> None:
+        for certificate, pending in self.unverified.items():
+            for _, body in sorted(pending, reverse=True):
+                with suppress(PeerError):
+                    self.verified[certificate] = verify_mark(body, root)
+                    break
+        self.unverified = {}
+
+    def bodies(self) -> list[bytes]:
+        pending = [body for claims in self.unverified.values() for _, body in claims]
+        return pending + [ack.data for ack in self.verified.values()]
+
+    @classmethod
+    def restore(cls, bodies: Iterable[bytes]) -> _Register:
+        register = cls()
+        for body in bodies:
+            register.add(*decode_mark(body), body)
+        return register
 
 
 class FiscalAcknowledgementsView:
     """The newest fiscal acknowledgement of each register. `is_revoked` checks a signer's serial at query time."""
 
-    def __init__(self, root: VenueRoot, is_revoked: Callable[[int], bool] = lambda serial: False) -> None:
+    def __init__(
+        self, root: VenueRoot, is_revoked: Callable[[int], bool] = lambda serial: False, tables: Tables | None = None
+    ) -> None:
         self._root, self._is_revoked = root, is_revoked
-        self._unverified: dict[int, dict[bytes, set[_Precedence]]] = {}
-        """The backlog, by register and claimed certificate."""
-        self._verified: dict[int, dict[bytes, VerifiedMark]] = {}
-        """The newest, by register and certificate."""
+        self._registers = (tables or Tables()).open(
+            "fiscal acknowledgements", decode=_Register.restore, encode=_Register.bodies, cached=True
+        )
 
     def fold(self, body: bytes) -> None:
         """Add an entry body. An invalid one is ignored."""
@@ -36,33 +72,24 @@ class FiscalAcknowledgementsView:
             ack, certificate = decode_mark(body)
         except PeerError:
             return
-        known = self._verified.get(ack.register, {}).get(certificate)
-        if known is not None and _precedence(known) >= (ack.place, body):
-            return
-        pending = self._unverified.setdefault(ack.register, {})
-        pending.setdefault(certificate, set()).add((ack.place, body))
-        if sum(map(len, pending.values())) > FISCAL_CLAIMS_MAX:
-            self._verify(ack.register)
+        register = self._registers.edit(b"%d" % ack.register, _Register)
+        register.add(ack, certificate, body)
+        if sum(map(len, register.unverified.values())) > FISCAL_CLAIMS_MAX:
+            register.verify(self._root)
 
     def newest(self, register: int) -> FiscalMark | None:
         """Return the newest valid acknowledgement for the register with this serial number, or None."""
-        self._verify(register)
-        trusted = [ack for ack in self._verified.get(register, {}).values() if not self._is_revoked(ack.signer.serial)]
+        key = b"%d" % register
+        known = self._registers.get(key) or _Register()
+        if known.unverified:
+            known = self._registers.edit(key, _Register)
+            known.verify(self._root)
+        trusted = [ack for ack in known.verified.values() if not self._is_revoked(ack.signer.serial)]
         return max(trusted, key=_precedence).mark if trusted else None
 
     def registers(self) -> frozenset[int]:
         """Return the serial numbers of the registers that any acknowledgement names, verified or not."""
-        return frozenset(self._unverified.keys() | self._verified.keys())
-
-    def _verify(self, register: int) -> None:
-        for certificate, pending in self._unverified.pop(register, {}).items():
-            for _, body in sorted(pending, reverse=True):
-                try:
-                    verified = verify_mark(body, self._root)
-                except PeerError:
-                    continue
-                self._verified.setdefault(register, {})[certificate] = verified
-                break
+        return frozenset(int(key) for key, known in self._registers.items() if known.unverified or known.verified)
 
 
 def _precedence(verified: VerifiedMark) -> _Precedence:

@@ -8,20 +8,32 @@
 
 from __future__ import annotations
 
-from mesh.core.certificate import VenueRoot
-from mesh.core.online_check import CheckResponse, VerifiedCheckResponse, verify_check_response
+from collections.abc import Sequence
+
+from mesh.core.certificate import VenueRoot, parse_device_certificate
+from mesh.core.online_check import CheckResponse, VerifiedCheckResponse, decode_check_response, verify_check_response
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
+from mesh.views.tables import Table, Tables
 
 
 class OnlineChecksView:
     """The verified CHECK_ANSWER entries."""
 
-    def __init__(self, root: VenueRoot, trust: TrustView) -> None:
+    def __init__(self, root: VenueRoot, trust: TrustView, tables: Tables | None = None) -> None:
         self._root = root
         self._trust = trust
-        self._responses: dict[tuple[bytes, bytes], tuple[VerifiedCheckResponse, ...]] = {}
+        self._responses: Table[Sequence[VerifiedCheckResponse]] = (tables or Tables()).open(
+            "online checks",
+            decode=lambda bodies: [self._restore(body) for body in bodies],
+            encode=lambda responses: [response.data for response in responses],
+        )
         """Each signer's newest response, by wristband id and record hash."""
+
+    def _restore(self, body: bytes) -> VerifiedCheckResponse:
+        """Decode a response that was verified before it was saved."""
+        response = decode_check_response(body)
+        return VerifiedCheckResponse(response, parse_device_certificate(response.certificate, self._root), body)
 
     def fold(self, body: bytes) -> None:
         """Add an entry body. An invalid one is ignored."""
@@ -29,15 +41,15 @@ class OnlineChecksView:
             verified = verify_check_response(body, self._root)
         except PeerError:
             return
-        subject = verified.answer.card, verified.answer.record_hash
-        known = {response.signer.serial: response for response in self._responses.get(subject, ())}
+        subject = verified.answer.card + verified.answer.record_hash
+        known = {response.signer.serial: response for response in self._responses.get(subject) or ()}
         serial = verified.signer.serial
         known[serial] = max(known.get(serial, verified), verified, key=_precedence)
         self._responses[subject] = tuple(known.values())
 
     def answer(self, card: bytes, record_hash: bytes) -> CheckResponse | None:
         """Return the effective response for this record of the wristband `card`, or None."""
-        responses = self._responses.get((card, record_hash), ())
+        responses = self._responses.get(card + record_hash) or ()
         trusted = [response for response in responses if response.signer.serial not in self._trust.revocations]
         return max(trusted, key=_precedence).answer if trusted else None
 
@@ -51,7 +63,7 @@ class OnlineChecksView:
         invalid.
         """
         verified = verify_check_response(data, self._root)
-        responses = self._responses.get((verified.answer.card, verified.answer.record_hash), ())
+        responses = self._responses.get(verified.answer.card + verified.answer.record_hash) or ()
         return any(
             response.signer.serial == verified.signer.serial and _precedence(response) >= _precedence(verified)
             for response in responses

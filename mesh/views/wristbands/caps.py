@@ -12,7 +12,7 @@ A till applies these rules before each tap, and other devices apply them to repo
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
@@ -22,8 +22,9 @@ from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Caps
 from mesh.entries.tap_body import TapValues
 from mesh.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
-from mesh.entries.transaction import CREDITS
+from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import PERIOD_AT
+from mesh.views.tables import Table, Tables
 
 TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
 """Voids are exempt, because they only return what the same device charged."""
@@ -118,37 +119,23 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     )
 
 
-@dataclass(slots=True)
-class _TillHistory:
-    """The credits and payouts in all logs of one device."""
-
-    device: DeviceCertificate
-    periods: dict[int, list[int]] = field(default_factory=dict)
-    """The fields of `TillTotals` by period, as lists so that folding can update them in place."""
-    entries: set[bytes] = field(default_factory=set)
-
-    def up_to(self, period: int) -> Mapping[int, TillTotals]:
-        """Return the totals by period, with later periods merged into `period`."""
-        totals: dict[int, TillTotals] = {}
-        for recorded_period, amounts in self.periods.items():
-            clamped = min(recorded_period, period)
-            totals[clamped] = totals.get(clamped, ZERO_TOTALS) + TillTotals(*amounts)
-        return totals
-
-
 class TillTotalsView:
     """Running totals of every till. Folding is idempotent and independent of order."""
 
-    __slots__ = ("_by_key", "_by_log")
+    __slots__ = ("_by_log", "_counted", "_totals")
 
-    def __init__(self) -> None:
-        self._by_key: dict[bytes, _TillHistory] = {}
-        self._by_log: dict[bytes, _TillHistory] = {}
+    def __init__(self, tables: Tables | None = None) -> None:
+        tables = tables or Tables()
+        self._by_log: dict[bytes, DeviceCertificate] = {}
+        self._totals: Table[dict[int, list[int]]] = tables.open("till totals", cached=True)
+        """The fields of `TillTotals` by log key and period, as lists so that folding can update them in place."""
+        self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=list)
+        """Entry id prefixes of the taps in those totals, in sixteen shards per log."""
 
     def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
         """Register a log's author. Taps of unregistered logs are ignored."""
         if Role.TILL in device.roles:
-            self._by_log[log_id] = self._by_key.setdefault(device.log_key, _TillHistory(device))
+            self._by_log[log_id] = device
 
     def fold(
         self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[TapValidation]
@@ -157,14 +144,20 @@ class TillTotalsView:
 
         This is on the replication hot path: a device that is catching up receives 20,000 top-ups per second.
         """
-        history = self._by_log.get(log_id)
-        if history is None:
+        till = self._by_log.get(log_id)
+        if till is None:
             return
-        entries, periods = history.entries, history.periods
+        periods = self._totals.edit(till.log_key, dict)
+        shards: dict[int, set[bytes]] = {}
         for identifier, values, result in zip(ids, taps, found, strict=True):
-            if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection or identifier in entries:
+            if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection:
                 continue
-            entries.add(identifier)
+            shard, prefix = identifier[0] >> 4, identifier[:HASH_PREFIX_BYTES]
+            if shard not in shards:
+                shards[shard] = self._counted.edit(log_id + bytes([shard]), set)
+            if prefix in shards[shard]:
+                continue
+            shards[shard].add(prefix)
             operation, amount, period = values[1], values[2], values[4][PERIOD_AT]
             if type(result) is VoidOrReissue and result.operation not in _MOVES_CASH:
                 continue  # a reissue onto the same wristband
@@ -177,14 +170,23 @@ class TillTotalsView:
 
     def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
         """Return the totals by period of the device that owns `own_logs`. `period` is the current venue period."""
-        history = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
-        return {} if history is None else history.up_to(period)
+        till = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
+        return {} if till is None else self._up_to(till, period)
 
     def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
         """Return all cap violations, ordered by device name. `period` is the current venue period."""
+        tills = {till.log_key: till for till in reversed(self._by_log.values())}
         return [
-            CapViolation(history.device, cap, of_period, getattr(totals, cap.value), getattr(caps, cap.value))
-            for history in sorted(self._by_key.values(), key=lambda till: (till.device.name, till.device.log_key))
-            for of_period, totals in sorted(history.up_to(period).items())
+            CapViolation(till, cap, of_period, getattr(totals, cap.value), getattr(caps, cap.value))
+            for till in sorted(tills.values(), key=lambda till: (till.name, till.log_key))
+            for of_period, totals in sorted(self._up_to(till, period).items())
             for cap in totals.over(caps)
         ]
+
+    def _up_to(self, till: DeviceCertificate, period: int) -> Mapping[int, TillTotals]:
+        """Return a till's totals by period, with later periods merged into `period`."""
+        totals: dict[int, TillTotals] = {}
+        for recorded_period, amounts in (self._totals.get(till.log_key) or {}).items():
+            clamped = min(recorded_period, period)
+            totals[clamped] = totals.get(clamped, ZERO_TOTALS) + TillTotals(*amounts)
+        return totals

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
+from mesh.views.tables import Table
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 
 
@@ -32,8 +33,8 @@ def outgoing_reissues(account: WristbandAccount) -> list[Transaction]:
 def find_duplicate_reissues(
     card: bytes,
     account_of: Callable[[bytes], WristbandAccount],
-    replaces: Mapping[bytes, Collection[bytes]],
-    after: Mapping[bytes, bytes],
+    replaces: Mapping[bytes, Collection[bytes]] | Table[set[bytes]],
+    after: Mapping[bytes, bytes] | Table[bytes],
 ) -> list[tuple[bytes, ConflictBranches]]:
     """Follow a wristband's reissues backwards, and find the accounts that were also moved elsewhere.
 
@@ -51,7 +52,7 @@ def find_duplicate_reissues(
     while pending:
         newer = pending.pop()
         moved_here = {txn.entry_id for txn in account_of(newer).counted}
-        for old in replaces.get(newer, ()):
+        for old in replaces.get(newer) or ():
             account = account_of(old)
             if old == card or not any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
                 continue
@@ -64,7 +65,9 @@ def find_duplicate_reissues(
     return [(old, conflicts[old, consumed]) for old, consumed in sorted(conflicts)]
 
 
-def _conflicting_reissues(account: WristbandAccount, after: Mapping[bytes, bytes]) -> list[ConflictBranches]:
+def _conflicting_reissues(
+    account: WristbandAccount, after: Mapping[bytes, bytes] | Table[bytes]
+) -> list[ConflictBranches]:
     """Return the groups of reissues that consumed the same record, or were made without knowing of each other."""
     reissues = outgoing_reissues(account)
     if len(reissues) < 2:

@@ -11,9 +11,9 @@ evaluated, and they are evaluated again whenever an abort, a fork or a revocatio
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, KeysView, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation
@@ -35,14 +35,19 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
+from mesh.views.tables import Tables
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
 from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, canonical_form, collides, contains_field
 from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
+from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
 from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, uncorroborated_revoked_taps
 
 _TAP: Final = int(Kind.TAP)
+_VOID: Final = int(Operation.VOID)
+_ABORT: Final = int(Kind.ABORT)
+_REIMBURSEMENT: Final = int(Kind.BORNE)
 
 
 @dataclass(slots=True)
@@ -50,14 +55,6 @@ class _Log:
     log_id: bytes
     author: LogAuthor
     known_heads: tuple[KnownHead, ...]
-
-
-class _AbortRef(NamedTuple):
-    """The position of an ABORT entry: local log number, seq and entry id prefix."""
-
-    log: int
-    seq: int
-    entry_id: bytes
 
 
 _TapListener: TypeAlias = (
@@ -84,34 +81,24 @@ class InternPool:
 class WristbandsView:
     """All wristband accounts known to one device. Entries may be folded in any order, and more than once.
 
-    Pass `trust` to share one :class:`TrustView` with other views.
+    Pass `trust` to share one :class:`TrustView` with other views. If `tables` come from a checkpoint, open all of its
+    logs again before the first query.
     """
 
-    def __init__(self, trust: TrustView | None = None, sharing: InternPool | None = None) -> None:
-        self.trust = TrustView() if trust is None else trust
-        self._packed: dict[bytes, bytes] = {}
-        """Packed transactions by wristband id."""
+    def __init__(
+        self, trust: TrustView | None = None, sharing: InternPool | None = None, tables: Tables | None = None
+    ) -> None:
+        self.trust = TrustView(tables) if trust is None else trust
+        self._state = WristbandState(tables or Tables())
         self._logs: dict[int, _Log] = {}
         self._log_numbers: dict[bytes, int] = {}
+        """The numbers of the opened logs."""
+        self._next_number = len(self._state.log_numbers)
         self._pool = sharing
-        self._aborts_by_tap: dict[bytes, dict[_AbortRef, None]] = {}
-        self._aborts_by_record: dict[bytes, set[_AbortRef]] = {}
         self._adjustments_folded = 0
         """Number of aborts and reimbursements folded; invalidates the account cache."""
         self._account_cache: tuple[tuple[bytes, int, int, bool], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
-        self._rejected: dict[tuple[int, int], TapRejection] = {}
-        self._candidates: set[bytes] = set()
-        self._voided: dict[bytes, bytes] = {}
-        """The tap id of the voided sale, by the void's entry id prefix."""
-        self._awaited_sales: dict[bytes, set[bytes]] = {}
-        """Wristbands with a void whose sale has not arrived, by the sale's tap id."""
-        self._replaces: dict[bytes, set[bytes]] = {}
-        """The old wristbands that each new one replaced."""
-        self._virtual_records: dict[bytes, bytes] = {}
-        """Hash prefix of `record_after_reissue`, by that of the replaced record."""
-        self._claims: dict[bytes, dict[ReimbursementClaim, None]] = {}
-        """Reimbursement claims by wristband id."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
         self.rules: Callable[[], int] = lambda: RULES_INITIAL
@@ -124,9 +111,12 @@ class WristbandsView:
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
         """Register a log's author. Call this before folding any of its entries."""
         if log_id not in self._log_numbers:
-            number = len(self._logs)
-            if self._pool is not None:
-                number = self._pool.numbers.setdefault(log_id, len(self._pool.numbers))
+            number = self._state.log_numbers.get(log_id)
+            if number is None:
+                pool = self._pool
+                number = self._next_number if pool is None else pool.numbers.setdefault(log_id, len(pool.numbers))
+                self._state.log_numbers[log_id] = number
+                self._next_number += 1
             self._log_numbers[log_id] = number
             self._logs[number] = _Log(log_id, author_of(genesis.certificate), genesis.known_heads)
             self.trust.open_log(log_id, genesis.certificate.serial)
@@ -142,27 +132,29 @@ class WristbandsView:
         else:
             taps = [index for index, fields in enumerate(run.fields) if fields[KIND] == _TAP]
             self._fold_taps(number, [run.fields[index] for index in taps], [run.ids[index] for index in taps], to_check)
-            aborts = [index for index, fields in enumerate(run.fields) if fields[KIND] == Kind.ABORT]
-            for index in aborts:
-                ref = _AbortRef(number, run.fields[index][SEQ], run.ids[index][:HASH_PREFIX_BYTES])
-                self._fold_abort(ref, run.fields[index][BODY])
-            for index in (index for index, fields in enumerate(run.fields) if fields[KIND] == Kind.BORNE):
-                self._fold_reimbursement(number, run.fields[index], run.ids[index])
-            if aborts:
-                # An aborted tap may have shadowed a duplicate with the same tap id, which now becomes valid.
-                to_check += sorted(self._candidates)
+            for fields, identifier in zip(run.fields, run.ids, strict=True):
+                if fields[KIND] == _ABORT:
+                    to_check += self._fold_abort(
+                        AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
+                    )
+                elif fields[KIND] == _REIMBURSEMENT:
+                    self._fold_reimbursement(number, fields, identifier)
         if self.trust.version != version:
             # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
-            to_check += sorted(self._candidates)
-        self._candidates.update(to_check)
-        return self._newly_conflicted(to_check)
+            return self._newly_conflicted(self._add_candidates(to_check) + sorted(self._state.candidates))
+        return self._newly_conflicted(self._add_candidates(to_check)) if to_check else []
+
+    def _add_candidates(self, cards: list[bytes]) -> list[bytes]:
+        for card in cards:
+            self._state.candidates[card] = self._state.packed[card]
+        return cards
 
     def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], to_check: list[bytes]) -> None:
         decoded = decode_taps([fields[BODY] for fields in taps])
         results = validate_taps(decoded, self._logs[number].author)
         if self.judged is not None:
             self.judged(self._logs[number].log_id, ids, decoded, results)
-        by_wristband, pack = self._packed, PACKED.pack
+        by_wristband, read, pack = self._state.packed.changed, self._state.packed.get, PACKED.pack
         intern = None if self._pool is None else self._pool.one
         for fields, identifier, values, result in zip(taps, ids, decoded, results, strict=True):
             if not isinstance(result, tuple):
@@ -175,17 +167,17 @@ class WristbandsView:
             card, consumed = result
             tap_id, operation, amount, _, written, _ = values
             packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written)
-            stored = by_wristband.get(card)
+            stored = by_wristband.get(card) or read(card)
             if stored is None:
                 by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
             elif consumed in stored or tap_id in stored:  # A fast pre-check, with false positives.
                 self._add_checked(card, stored, packed, to_check)
             else:
                 by_wristband[card] = stored + packed if intern is None else intern(stored + packed)
-        if self._awaited_sales:
+        if awaited := self._state.awaited_sales:
             for values in decoded:
-                if values is not None:
-                    to_check += sorted(self._awaited_sales.pop(values[0], ()))
+                if values is not None and values[0] in awaited:
+                    to_check += sorted(awaited.pop(values[0]) or ())
 
     def _fold_void_or_reissue(
         self, result: VoidOrReissue, number: int, fields: Fields, identifier: bytes, to_check: list[bytes]
@@ -196,38 +188,40 @@ class WristbandsView:
         def add(card: bytes, consumed: bytes, operation: int) -> None:
             details = (number, fields[SEQ], tap.amount_minor, operation, tap.written)
             packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
-            self._add_checked(card, self._packed.get(card, b""), packed, to_check)
+            self._add_checked(card, self._state.packed.get(card) or b"", packed, to_check)
 
         add(result.card, result.consumed, result.operation)
         if result.voided:
-            self._voided[identifier[:HASH_PREFIX_BYTES]] = result.voided
-            if result.card in self._candidates:
+            self._state.voided[identifier[:HASH_PREFIX_BYTES]] = result.voided
+            if result.card in self._state.candidates:
                 to_check.append(result.card)
-            if not contains_field(self._packed[result.card], TAP_ID_AT, result.voided):
-                self._awaited_sales.setdefault(result.voided, set()).add(result.card)
+            if not contains_field(self._state.packed[result.card], TAP_ID_AT, result.voided):
+                self._state.awaited_sales.edit(result.voided, set).add(result.card)
         if result.replaced is not None:
             old, consumed = result.replaced
             add(old, consumed, MOVED_AWAY)
-            self._replaces.setdefault(result.card, set()).add(old)
-            self._virtual_records[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
+            self._state.replaces.edit(result.card, set).add(old)
+            self._state.virtual_records[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
 
     def _add_checked(self, card: bytes, stored: bytes, packed: bytes, to_check: list[bytes]) -> None:
         """Store a transaction unless it is already stored, and queue its wristband if it may be in a conflict."""
         if not contains_field(stored, 0, packed):
-            self._packed[card] = stored + packed
+            self._state.packed[card] = stored + packed
         if collides(stored, packed):
             to_check.append(card)
 
-    def _fold_abort(self, ref: _AbortRef, body: bytes) -> None:
+    def _fold_abort(self, ref: AbortRef, body: bytes) -> list[bytes]:
+        """Add an abort. Return the candidates with its tap, which may have shadowed a duplicate that is now valid."""
         try:
             abort = decode_abort(body)
         except PeerError:
             self._reject(ref.log, ref.seq, TapRejection.MALFORMED)
-            return
+            return []
         # A dict as an ordered set: a device that aborts one tap id repeatedly must not make folding quadratic.
-        self._aborts_by_tap.setdefault(abort.tap_id, {})[ref] = None
-        self._aborts_by_record.setdefault(abort.written_hash[:HASH_PREFIX_BYTES], set()).add(ref)
+        self._state.aborts_by_tap.edit(abort.tap_id, dict)[ref] = None
+        self._state.aborts_by_record.edit(abort.written_hash[:HASH_PREFIX_BYTES], dict)[ref] = None
         self._adjustments_folded += 1
+        return sorted(card for card, packed in self._state.candidates.items() if abort.tap_id in packed)
 
     def _fold_reimbursement(self, number: int, fields: Fields, identifier: bytes) -> None:
         try:
@@ -240,13 +234,14 @@ class WristbandsView:
             return
         entry_id = identifier[:HASH_PREFIX_BYTES]
         claim = ReimbursementClaim(body.consumed, body.tap_id, body.amount_minor, entry_id, number, fields[SEQ])
-        self._claims.setdefault(body.card, {})[claim] = None
+        self._state.claims.edit(body.card, dict)[claim] = None
         self._adjustments_folded += 1
 
     def _reject(self, number: int, seq: int, reason: TapRejection) -> None:
         """Record a rejection. If a fork has two entries at this seq, the reason kept is independent of their order."""
-        known = self._rejected.setdefault((number, seq), reason)
-        self._rejected[number, seq] = min(known, reason, key=lambda rejection: rejection.name)
+        position = POSITION.pack(number, seq)
+        known = self._state.rejected.get(position) or reason
+        self._state.rejected[position] = min(known, reason, key=lambda rejection: rejection.name)
 
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
         return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
@@ -284,20 +279,20 @@ class WristbandsView:
 
     def look_again(self) -> list[bytes]:
         """Re-evaluate all candidates after a change of trust or rules. Return the wristbands with a new conflict."""
-        return self._newly_conflicted(sorted(self._candidates))
+        return self._newly_conflicted(sorted(self._state.candidates))
 
     # -- Queries ---------------------------------------------------------------------------------------------------
 
-    def cards(self) -> Iterable[bytes]:
+    def cards(self) -> KeysView[bytes]:
         """Return the ids of all wristbands with at least one well-formed tap."""
-        return self._packed.keys()
+        return KeysView(self._state.packed)
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.
 
         For an outgoing reissue (`MOVED_AWAY`), that record belongs to the new wristband.
         """
-        written = [values[7] for values in PACKED.iter_unpack(self._packed.get(card, b""))]
+        written = [values[7] for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
         return list(zip(self._transactions(card), written, strict=True))
 
     def log_ids(self) -> dict[int, bytes]:
@@ -309,30 +304,30 @@ class WristbandsView:
         digest = hashlib.sha256()
         cache = {} if self._pool is None else self._pool.ordered
         ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.items()}
-        for card in sorted(self._packed):
-            stored = self._packed[card]
+        for card in sorted(self._state.packed):
+            stored = self._state.packed[card]
             canonical = cache.get(stored)
             if canonical is None:
                 canonical = cache[stored] = canonical_form(stored, ids)
             digest.update(card + len(canonical).to_bytes(4, "big") + canonical)
-        for card in sorted(self._claims):
-            digest.update(card + b"".join(sorted(claim.entry_id for claim in self._claims[card])))
+        for card in sorted(self._state.claims):
+            digest.update(card + b"".join(sorted(claim.entry_id for claim in self._state.claims[card])))
         return digest.digest()
 
     def account(self, card: bytes) -> WristbandAccount:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
-        stored = self._packed.get(card, b"")
+        stored = self._state.packed.get(card) or b""
         requires_corroboration = self._requires_corroboration()
         cache_key = (card, self.trust.version, self._adjustments_folded, requires_corroboration)
-        if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] is stored:
+        if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
             return self._account_cache[2]
         transactions = self._transactions(card)
         account = compute_account(transactions, self._invalid_ids(transactions))
         if requires_corroboration:
             account = exclude_uncorroborated(account, self._is_revoked)
-        if card in self._claims:
+        if card in self._state.claims:
             account = apply_reimbursements(
-                account, [claim for claim in self._claims[card] if self._is_claim_valid(claim)]
+                account, [claim for claim in self._state.claims[card] if self._is_claim_valid(claim)]
             )
         self._account_cache = cache_key, stored, account
         return account
@@ -345,13 +340,11 @@ class WristbandsView:
         return self.trust.is_revoked(self._logs[log].log_id)
 
     def _transactions(self, card: bytes) -> list[Transaction]:
-        transactions = [self._unpack(values) for values in PACKED.iter_unpack(self._packed.get(card, b""))]
-        if self._voided:
-            transactions = [
-                txn._replace(voided=self._voided[txn.entry_id]) if txn.operation == Operation.VOID else txn
-                for txn in transactions
-            ]
-        return transactions
+        transactions = [self._unpack(values) for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
+        return [
+            txn._replace(voided=self._state.voided[txn.entry_id]) if txn.operation == _VOID else txn
+            for txn in transactions
+        ]
 
     def conflicts(self, card: bytes) -> tuple[Conflict, ...]:
         """Return the provable conflicts that block a wristband. :meth:`standing` adds reissues of different records."""
@@ -360,14 +353,14 @@ class WristbandsView:
     def _conflicts(self, card: bytes, account: WristbandAccount) -> tuple[Conflict, ...]:
         """Return the wristband's own conflicts, and the duplicate reissues of any account that was moved onto it."""
         conflicts = [self._conflict(card, branches) for branches in account.conflicts]
-        if card in self._replaces:
-            moved = find_duplicate_reissues(card, self.account, self._replaces, self._virtual_records)
+        if card in self._state.replaces:
+            moved = find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
             conflicts += [self._conflict(old, branches) for old, branches in moved]
         return tuple(conflicts)
 
     def all_conflicts(self) -> list[Conflict]:
         """Return the venue's provable conflicts, ordered by wristband id."""
-        return [conflict for card in sorted(self._candidates) for conflict in self.conflicts(card)]
+        return [conflict for card in sorted(self._state.candidates) for conflict in self.conflicts(card)]
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
         """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
@@ -394,7 +387,8 @@ class WristbandsView:
 
     def refused(self) -> dict[tuple[bytes, int], TapRejection]:
         """Return the reason for each rejected money entry, by log id and seq."""
-        return {(self._logs[number].log_id, seq): reason for (number, seq), reason in self._rejected.items()}
+        positions = ((POSITION.unpack(position), reason) for position, reason in self._state.rejected.items())
+        return {(self._logs[number].log_id, seq): reason for (number, seq), reason in positions}
 
     def writes(self, card: bytes, record_hash: bytes) -> bool:
         """Return True if a valid tap wrote the record with this hash."""
@@ -412,12 +406,12 @@ class WristbandsView:
 
     def given_up_by(self, written: bytes) -> frozenset[bytes]:
         """Return the log keys of the devices whose trusted aborts name the record with the hash prefix `written`."""
-        aborts = self._aborts_by_record.get(written, ())
+        aborts = self._state.aborts_by_record.get(written) or ()
         return frozenset(self._logs[abort.log].author.log_key for abort in aborts if not self._is_untrusted(abort))
 
     def counted(self) -> set[Transaction]:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
-        return {txn for card in self._packed for txn in self.account(card).counted}
+        return {txn for card in self._state.packed for txn in self.account(card).counted}
 
     def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> Transaction:
         consumed, tap_id, entry_id, log, seq, amount, operation, written = packed
@@ -428,7 +422,7 @@ class WristbandsView:
     def _invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
         return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self._is_aborted(txn))
 
-    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | _AbortRef) -> bool:
+    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef) -> bool:
         return not self.trust.counts(self._logs[entry.log].log_id, entry.seq, entry.entry_id)
 
     def _is_aborted(self, txn: Transaction) -> bool:
@@ -442,7 +436,7 @@ class WristbandsView:
         log = self._logs[entry.log]
         return any(
             abort_applies(self._logs[abort.log], abort.seq, log, entry.seq) and not self._is_untrusted(abort)
-            for abort in self._aborts_by_tap.get(tap_id, ())
+            for abort in self._state.aborts_by_tap.get(tap_id) or ()
         )
 
     def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:

@@ -199,7 +199,7 @@ def test_segments_are_trusted_once_linked_to_the_cutoff(ids, cutoff):
 def test_duplicates_use_no_memory():
     for order in permutations(ARRIVALS):
         trust = view_of(*order)
-        stored = trust._logs[LOG].segments
+        stored = trust._logs[LOG].ids.segments()
         sizes = [len(item.ids) for item in stored]
         for item in order:
             trust.hold(LOG, *item)
@@ -211,7 +211,7 @@ def test_duplicates_use_no_memory():
 
 def test_adjacent_segments_merge():
     for order in permutations([segment(MAIN, 0, 2), segment(MAIN, 3, 3), segment(MAIN, 4, 6), segment(MAIN, 7, 9)]):
-        [item] = view_of(*order)._logs[LOG].segments
+        [item] = view_of(*order)._logs[LOG].ids.segments()
         assert (item.first_seq, item.prev, bytes(item.ids)) == (0, bytes(16), b"".join(i[:16] for i in MAIN))
         assert item.end_seq == 10
 
@@ -222,21 +222,25 @@ def test_adjacent_segments_merge():
 )
 def test_overlapping_segment_adds_only_new_entries(second, joined):
     trust = view_of(segment(MAIN, 0, 4), second)
-    stored = trust._logs[LOG].segments
+    stored = trust._logs[LOG].ids.segments()
     total = {(seq, i) for first, _, ids in (segment(MAIN, 0, 4), second) for seq, i in enumerate(ids, first)}
     assert (len(stored), sum(len(item.ids) for item in stored)) == (joined, 16 * len(total))
 
 
 def test_same_ids_at_another_seq_and_other_ids_at_one_seq_are_not_joined():
     trust = view_of(segment(MAIN, 0, 2), (4, MAIN[2], MAIN[4:6]), (3, MAIN[1], MAIN[3:4]))
-    assert sorted((item.first_seq, item.end_seq) for item in trust._logs[LOG].segments) == [(0, 3), (3, 4), (4, 6)]
+    assert sorted((item.first_seq, item.end_seq) for item in trust._logs[LOG].ids.segments()) == [
+        (0, 3),
+        (3, 4),
+        (4, 6),
+    ]
 
 
 def test_batch_is_stored_with_its_place_and_its_ids():
     fields = [(1, LOG, seq, MAIN[seq - 1], 0, 999, b"") for seq in (4, 5)]
     trust = view_of()
     trust.fold(EntryBatch(LOG, [b"", b""], fields, MAIN[4:6]))
-    [item] = trust._logs[LOG].segments
+    [item] = trust._logs[LOG].ids.segments()
     assert (item.first_seq, item.prev, bytes(item.ids)) == (4, MAIN[3][:16], MAIN[4][:16] + MAIN[5][:16])
 
 

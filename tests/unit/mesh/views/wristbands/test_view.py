@@ -249,8 +249,8 @@ def test_tap_uses_103_bytes_and_duplicates_use_none():
     for _ in range(3):
         for batch in (*runs_of(bar, length=1), *runs_of(till), *runs_of(bar, length=2)):
             view.fold(batch)
-        assert len(view._packed[band.card]) == 3 * 103
-        assert [len(positions) for positions in view._aborts_by_tap.values()] == [1]
+        assert len(view._state.packed[band.card]) == 3 * 103
+        assert [len(positions) for _, positions in view._state.aborts_by_tap.items()] == [1]
 
 
 def assert_one_conflict_is_reported(band, *logs):
