@@ -7,17 +7,28 @@ the same wristband needs them again.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final, TypeAlias
 
 from mesh.core.certificate import VenueRoot
+from mesh.core.chain import parse_genesis, validate_batch
+from mesh.core.kinds import Role
+from mesh.core.quota import Usage
+from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
-from mesh.replication.events import SignatureFailed
+from mesh.replication.events import BatchImported, SignatureFailed
+from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof, is_tap, prove_double_spend
+from mesh.views.wristbands.evidence import SignedTap as ProvenTap
+from mesh.views.wristbands.published_proofs import PublishedProofsView
 from mesh.views.wristbands.standing import Conflict, TapRef
+from mesh.views.wristbands.view import WristbandsView
 
 SignedTap: TypeAlias = tuple[bytes, bytes]
 """The genesis of a log, and the entry of a tap in it."""
+
+PUBLISHING_QUOTA_SHARE_MAX: Final = 0.5
+"""No proof is published beyond this share of the control quota, so that forged conflicts cannot exhaust it."""
 
 
 class DoubleSpendProofs:
@@ -57,6 +68,39 @@ class DoubleSpendProofs:
         signed = [self.taps.get((tap.log_id, tap.tap_id)) or read[tap] for tap in taps]
         proof, forged = prove_double_spend(self._root, signed)
         return proof, [SignatureFailed(taps[index].log_id, taps[index].seq) for index in forged]
+
+
+def missing_taps(proof: DoubleSpendProof, wristbands: WristbandsView) -> Iterator[ProvenTap]:
+    """Yield the taps of a verified proof that have not been folded."""
+    for tap in proof.taps:
+        if all(known.entry_id != tap.entry.id[:HASH_PREFIX_BYTES] for known, _ in wristbands.taps(tap.tap.card)):
+            yield tap
+
+
+def import_taps(proof: DoubleSpendProof, views: DeviceViews, post: Callable[[BatchImported], None]) -> list[bytes]:
+    """Add the missing taps of a proof in own.db to their logs. Return wristbands that the node has not reported.
+
+    A node keeps only a few entries beyond a gap in a log. A tap that it refuses is folded anyway, so that the
+    wristband is blocked.
+    """
+    conflicted: list[bytes] = []
+    for tap in missing_taps(proof, views.cards):
+        batch = validate_batch(tap.entry.log_id, [tap.entry.data])
+        post(BatchImported(parse_genesis(tap.genesis, views.root), batch))
+        if views.trust.author(batch.log_id) is not None:
+            with views.changing:
+                conflicted += views.cards.fold(batch)
+    return conflicted
+
+
+def should_publish(proof: DoubleSpendProof, published: PublishedProofsView, control: Usage) -> bool:
+    """Return True if the device with this control-lane usage should publish a proof that it has built.
+
+    Only the authors of the taps and gateways publish, so that a venue stores a few copies and not one for each reader.
+    """
+    device = control.device
+    is_publisher = Role.GATEWAY in device.roles or any(tap.device.serial == device.serial for tap in proof.taps)
+    return is_publisher and not published.covers(proof) and control.share < PUBLISHING_QUOTA_SHARE_MAX
 
 
 def _witnesses(conflict: Conflict) -> Sequence[TapRef]:

@@ -66,7 +66,10 @@ class Admission:
 
     def charge(self, genesis: Genesis, batch: EntryBatch, effects: list[Effect]) -> None:
         """Charge a stored batch to its author. If that exceeds the quota, quarantine its logs and report it once."""
-        usage = self.quotas.charge(genesis, batch.log_id, charged_bytes(batch))
+        self.charge_bytes(genesis, batch.log_id, charged_bytes(batch), effects)
+
+    def charge_bytes(self, genesis: Genesis, log_id: bytes, size_bytes: int, effects: list[Effect]) -> None:
+        usage = self.quotas.charge(genesis, log_id, size_bytes)
         device = usage.device
         if usage.is_limited and (report := (device.serial, usage.lane, usage.is_exceeded)) not in self._reported:
             self._reported.add(report)
@@ -74,10 +77,10 @@ class Admission:
             self.version += 1
             effects.append(Note(f"{usage.problem()}. {usage.advice()}"))
             for lane in Lane:
-                for log_id in self.quotas.usage(device, lane).logs:
-                    self._frontier.quarantine(log_id)
+                for other in self.quotas.usage(device, lane).logs:
+                    self._frontier.quarantine(other)
         elif device.serial in self._limited:
-            self._frontier.quarantine(batch.log_id)
+            self._frontier.quarantine(log_id)
 
     def reconsider(self) -> None:
         """Allow new requests after a revocation, whose cutoff may cover refused entries."""

@@ -163,10 +163,10 @@ class Node:
         self._ingester.on_restored(log, effects)
         return effects
 
-    def restore_usage(self, genesis: Genesis, batch: EntryBatch) -> list[Effect]:
-        """Charge a stored batch to its author's quota. Stored batches are never refused."""
+    def restore_usage(self, genesis: Genesis, log_id: bytes, size_bytes: int) -> list[Effect]:
+        """Charge a stored log to its author's quota. Stored entries are never refused."""
         effects: list[Effect] = []
-        self._admission.charge(genesis, batch, effects)
+        self._admission.charge_bytes(genesis, log_id, size_bytes, effects)
         return effects
 
     def restore_control(self, batch: EntryBatch) -> list[Effect]:
@@ -179,12 +179,6 @@ class Node:
         """Load a revocation that was stored separately from its entry. Raises `PeerError` if it is invalid."""
         effects: list[Effect] = []
         self._ingester.revoke(parse_revocation(body, self._root), effects)
-        return effects
-
-    def restore_evidence(self, log_id: bytes, genesis: Genesis, entry: bytes) -> list[Effect]:
-        """Reinsert an entry that survives only in a stored double-spend proof, which may be its last replica."""
-        effects: list[Effect] = []
-        self._ingester.offer(genesis, validate_batch(log_id, [entry]), effects)
         return effects
 
     def _on_local_event(

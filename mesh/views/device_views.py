@@ -1,7 +1,7 @@
 """All views of one device, and the routing of log entries to them.
 
 Running devices, start-up replay and the simulator all fold through :class:`DeviceViews`. A new view of control entries
-needs an attribute there and a row in `_CONTROL_FOLDS`.
+needs an attribute there, and a row in `_REPLAYED_FOLDS` or, if its entries are frequent, in `_TABLE_FOLDS`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.bundle_key import may_hold_card_key
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -35,6 +35,7 @@ from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgements
 from mesh.views.settlement.online_checks import OnlineChecksView
 from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import TillTotalsView
+from mesh.views.wristbands.published_proofs import PublishedProofsView
 from mesh.views.wristbands.view import InternPool, WristbandsView
 
 
@@ -53,10 +54,10 @@ class DeviceViews:
         tables: Tables | None = None,
     ) -> None:
         self.tables = tables = Tables() if tables is None else tables
-        self.own_logs = own_logs
-        self.trust = TrustView()
-        self.cards = WristbandsView(self.trust, sharing)
-        self.cash = TillTotalsView()
+        self.root, self.own_logs = root, own_logs
+        self.trust = TrustView(tables)
+        self.cards = WristbandsView(self.trust, sharing, tables)
+        self.cash = TillTotalsView(tables)
         self.venue = VenueConfigView(self.trust)
         self.devices = DevicesView(root)
         self.bundle_keys = BundleKeysView(self.trust)
@@ -64,15 +65,16 @@ class DeviceViews:
         self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda config: config.card_mac_key
         """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
-        self.checks = OnlineChecksView(root, self.trust)
-        self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__)
+        self.checks = OnlineChecksView(root, self.trust, tables)
+        self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
         self.carried = PickupsView()
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
-        self.vouchers = VouchersView(self.trust)
-        self.open_bars = OpenBarsView()
+        self.vouchers = VouchersView(self.trust, tables)
+        self.open_bars = OpenBarsView(tables)
+        self.proofs = PublishedProofsView(root, tables)
         self.rules = RulesView()
         self.cards.rules = self.money_rules
         self.cards.judged = self.cash.fold
@@ -81,16 +83,21 @@ class DeviceViews:
         lock.
         """
 
+    def open_log(self, log_id: bytes, genesis: Genesis) -> None:
+        """Register a log. :meth:`fold` does so at its genesis; call this for the logs that a checkpoint covers."""
+        self.cards.open_log(log_id, genesis)  # Also opens the log in `self.trust`.
+        self.devices.add(genesis.certificate)
+        self.ends.open_log(log_id, genesis)
+        self.cash.open_log(log_id, genesis.certificate)
+        self.open_bars.open_log(log_id, genesis)
+
     def fold(self, run: EntryBatch, genesis: Genesis, contested_from: int | None) -> list[bytes]:
         """Add a batch of entries. Return the ids of the wristbands that have a new conflict.
 
         `contested_from` is the seq from which the log is untrusted (:attr:`mesh.replication.node.Node.untrusted_from`).
         """
         if run.first_seq == 0:
-            self.cards.open_log(run.log_id, genesis)  # Also opens the log in `self.trust`.
-            self.devices.add(genesis.certificate)
-            self.ends.open_log(run.log_id, genesis)
-            self.cash.open_log(run.log_id, genesis.certificate)
+            self.open_log(run.log_id, genesis)
             if contested_from is not None:
                 self.cards.contest(run.log_id, contested_from)
         self.open_bars.fold(run, genesis)
@@ -101,7 +108,7 @@ class DeviceViews:
         self.trust.fold(run)
         self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
-            self._fold_control(run, genesis)
+            self.fold_control(run, genesis)
         return []
 
     def money_rules(self) -> int:
@@ -114,7 +121,8 @@ class DeviceViews:
         self.cards.open_log(log_id, genesis)
         return self.cards.contest(log_id, from_seq)
 
-    def _fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
+    def fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
+        """Apply the bodies of control entries. :meth:`fold` does so; call this for a checkpoint's `REPLAYED_KINDS`."""
         for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
             if (fold := _CONTROL_FOLDS.get(kind)) is not None:
                 fold(self, _ControlEntry(batch.log_id, seq, entry_id, genesis.certificate, time_ms, body))
@@ -144,17 +152,26 @@ def _fold_device(views: DeviceViews, entry: _ControlEntry) -> None:
         views.devices.fold(entry.body)
 
 
-_CONTROL_FOLDS: Final[dict[int, Callable[[DeviceViews, _ControlEntry], object]]] = {
+_Folds: TypeAlias = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
+
+_REPLAYED_FOLDS: Final[_Folds] = {
     Kind.VENUE_CHANGE: lambda views, entry: views.venue.fold(*entry.with_roles),
     Kind.CATALOGUE: lambda views, entry: views.catalogue.fold(*entry.with_roles),
     Kind.STAFF: lambda views, entry: views.staff.fold(*entry.with_roles),
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
-    Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
-    Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     Kind.END: lambda views, entry: views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body),
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms),
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,
 }
+_TABLE_FOLDS: Final[_Folds] = {
+    Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
+    Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
+    Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
+}
+_CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS
+
+REPLAYED_KINDS: Final = frozenset(_REPLAYED_FOLDS)
+"""Rare entries whose views are not saved. A checkpoint retains these entries, and a restart applies them again."""

@@ -1,6 +1,6 @@
 """A running device: its identity, two stores, replication node and views.
 
-Every program starts with :func:`open_device`, which validates the stored logs and rebuilds the views from them. The
+Every program starts with :func:`open_device`, which restores the views from the checkpoint and the stored logs. The
 :class:`Device` then passes events to the sans-I/O node and executes the resulting effects. Networking is optional;
 :mod:`mesh.shell.net.network` attaches it.
 """
@@ -23,6 +23,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
+from mesh.device.coverage import Coverage
 from mesh.device.proofs import SignedTap, find_signed_tap
 from mesh.device.writing import deferred_write, heights
 from mesh.errors import LocalError
@@ -32,6 +33,7 @@ from mesh.replication import events
 from mesh.replication.frontier import Segment, entry_count
 from mesh.replication.node import Node
 from mesh.shell.devices import notices
+from mesh.shell.devices.checkpoints import Checkpointer
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
@@ -39,16 +41,19 @@ from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.bootstrap import seed_missing_replica
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
 from mesh.shell.storage.damage import explain_replica_damage, open_own_store
 from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.alerts import Alerts
+from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
+from mesh.views.tables import Tables
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
 
@@ -75,18 +80,17 @@ class Device:
         replica: Replica,
         zone: str,
         surroundings: Runtime = SYSTEM_RUNTIME,
+        checkpoint: CheckpointFile | None = None,
     ) -> None:
+        checkpoint = checkpoint or CheckpointFile(identity.directory / CHECKPOINT_FILE, vfs=surroundings.vfs)
         self.identity = identity
         self.surroundings = surroundings
         self.own_logs: set[bytes] = set()
-        self.views = DeviceViews(identity.root, own_logs=self.own_logs)
+        self.views = DeviceViews(identity.root, own_logs=self.own_logs, tables=Tables(checkpoint))
         self.views.changing = threading.Lock()
         self.views.card_mac_key = partial(load_wristband_mac_key, identity, self.views)
-        self.trust = self.views.trust
-        self.cards = self.views.cards
-        self.venue = self.views.venue
-        self.devices = self.views.devices
-        self.bundle_keys = self.views.bundle_keys
+        self.trust, self.cards, self.venue = self.views.trust, self.views.cards, self.views.venue
+        self.devices, self.bundle_keys = self.views.devices, self.views.bundle_keys
         self.node = Node(identity.certificate, identity.root, zone)
         self.replica = replica
         self.replica.take_changed_heights = self._take_changed_heights
@@ -104,6 +108,11 @@ class Device:
         self.alerts = Alerts()
         """Sources of the warnings that `status` and `doctor` show."""
         self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
+        self._coverage = Coverage(self.views.tables)
+        self.checkpoints = Checkpointer(
+            checkpoint, self.views, self._coverage, self.node.frontier, self.precedence, surroundings
+        )
+        self.alerts.add_source(self.checkpoints.alerts)
         self.heard: Callable[[EntryBatch], None] = lambda batch: None
         """Callback for each batch received from elsewhere; not called for batches loaded at startup."""
         self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
@@ -119,14 +128,16 @@ class Device:
         self._logs = OwnLogs(identity, own, [], surroundings)
         self._own_writers = trio.CapacityLimiter(1)
         self.prover = Prover(
-            identity.root,
-            conflicts=self.cards.conflicts,
+            self.views,
             read_taps=self._read_taps,
             write_own=self.write_own,
             post=self.post,
             on_proven=self.conflict_proven,
+            control_usage=partial(self.usage, Lane.CONTROL),
+            publish=partial(self.append, Lane.CONTROL, Kind.DOUBLE_SPEND),
             yield_to_tap=self.precedence.yield_to_tap,
         )
+        self._stored_proofs: Sequence[DoubleSpendProof] = ()
         self._fork_writes: list[Callable[[Store], None]] = []
         self._fork_writes_lock = trio.Lock()
         self._subscribers: list[trio.MemorySendChannel[notices.DeviceNotice]] = []
@@ -312,6 +323,8 @@ class Device:
             with self.views.changing:
                 self.heard(batch)
         self.prover.enqueue(self.fold(batch, accepted.genesis))
+        self._coverage.add(batch, accepted.genesis)
+        self.checkpoints.note_progress()
 
     def _queue_write(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
         """Queue a write of received data: to own.db for this device's logs, otherwise to replica.db."""
@@ -372,6 +385,11 @@ class Device:
         """Notify subscribers of a double spend whose proof, `case`, is stored in own.db."""
         self.notify(notices.DoubleSpendDetected(conflict, case.data))
 
+    async def _make_durable(self) -> None:
+        """Wait until every entry that was folded would survive a power cut."""
+        await self._flush_fork_writes()
+        await self.replica.durable()
+
     async def _flush_fork_writes(self) -> None:
         """Store entries of this device's logs that were signed elsewhere, with a copy of its key."""
         async with self._fork_writes_lock:
@@ -384,14 +402,19 @@ class Device:
 
     # -- Running ---------------------------------------------------------------------------------------------------
 
-    def load(self, own: BatchStore, replica: BatchStore) -> list[events.Effect]:
+    def load(
+        self, own: BatchStore, replica: BatchStore, on_progress: Callable[[int, int], None] = lambda done, total: None
+    ) -> list[events.Effect]:
         """Rebuild the node and views from disk at startup. Return the effects to pass to :meth:`run`."""
-        loaded = load_stores(self, own, replica)
+        save = self.checkpoints.save_while_loading
+        loaded = load_stores(
+            self, own, replica, self._coverage, on_progress=on_progress, between_logs=partial(save, is_complete=False)
+        )
+        save(is_complete=True)
+        self._stored_proofs = loaded.proofs
         self._changed_logs |= self.node.frontier.logs.keys() - self.own_logs
         self._logs.open.earlier.extend(loaded.own_heads)
         self.verifier.expect(loaded.unverified, arriving=False)
-        for proof in loaded.proofs:
-            self.prover.proofs.remember(proof)
         return loaded.effects
 
     async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
@@ -401,8 +424,12 @@ class Device:
         nursery.start_soon(self.verifier.run)
         nursery.start_soon(self.prover.run)
         nursery.start_soon(self._run_timer)
+        nursery.start_soon(self.checkpoints.run, self._make_durable)
+        self.views.proofs.on_proof = self.prover.receive
         for effect in effects:
             self._apply_effect(effect)
+        for proof in self._stored_proofs:
+            self.prover.restore(proof)
         self.prover.enqueue(self.cards.look_again())
 
     async def _run_timer(self) -> None:
@@ -428,13 +455,14 @@ def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events
 
 @asynccontextmanager
 async def open_device(
-    directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME
+    directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME, progress: LoadProgress | None = None
 ) -> AsyncIterator[Device]:
     """Open the device in `directory` exclusively, and run its background tasks for the duration of the block.
 
     Args:
         zone: The part of the venue that the device reports to peers as its location.
         surroundings: Clocks, threads and randomness; simulations replace them.
+        progress: Shows a long rebuild of the checkpoint. The default is a bar on standard error, if that is a terminal.
 
     Raises:
         LocalError: The device is not enrolled, or another process has it open.
@@ -453,8 +481,19 @@ async def open_device(
             reader = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs, read_only=True)
             open_stores.enter_context(closing(reader))
         replica = open_stores.enter_context(closing(Replica(writer, reader, surroundings.in_thread)))
-        device = Device(identity, own, own_reader, replica, zone, surroundings)
-        effects = await surroundings.in_thread(partial(device.load, own, writer))
+        checkpoint = open_stores.enter_context(closing(CheckpointFile(directory / CHECKPOINT_FILE, vfs=vfs)))
+
+        async def load(reason: str) -> tuple[Device, list[events.Effect]]:
+            device = Device(identity, own, own_reader, replica, zone, surroundings, checkpoint)
+            on_progress = partial(progress or LoadProgress(), reason=reason)
+            return device, await surroundings.in_thread(partial(device.load, own, writer, on_progress))
+
+        try:
+            exists = await surroundings.in_thread(checkpoint.open)
+            device, effects = await load("it is out of date" if exists else "there is none yet")
+        except CheckpointUnusable as error:
+            checkpoint.discard()
+            device, effects = await load(str(error))
         async with trio.open_nursery() as nursery:
             await device.run(nursery, effects)
             yield device

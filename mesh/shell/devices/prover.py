@@ -1,7 +1,8 @@
-"""Background task that builds double-spend proofs, stores them in own.db and reports them.
+"""Background task that builds double-spend proofs, stores them in own.db, and reports and publishes them.
 
 :mod:`mesh.device.proofs` has the logic; this module adds the I/O. Conflicts are processed in batches, so the many
-that appear when a partition heals share one read and one commit.
+that appear when a partition heals share one read and one commit. A proof that another device published is adopted if
+it has taps that are missing here.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from typing import Final
 
 import trio
 
-from mesh.core.certificate import VenueRoot
-from mesh.device.proofs import DoubleSpendProofs, SignedTap
+from mesh.core.quota import Usage
+from mesh.device.proofs import DoubleSpendProofs, SignedTap, import_taps, missing_taps, should_publish
 from mesh.replication.events import Event
 from mesh.shell.storage.store import BatchStore
+from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
 
@@ -28,20 +30,34 @@ class Prover:
 
     def __init__(
         self,
-        root: VenueRoot,
+        views: DeviceViews,
         *,
-        conflicts: Callable[[bytes], Sequence[Conflict]],
         read_taps: Callable[[Sequence[TapRef]], Awaitable[dict[TapRef, SignedTap]]],
         write_own: Callable[[Callable[[BatchStore], None]], Awaitable[None]],
         post: Callable[[Event], None],
         on_proven: Callable[[Conflict, DoubleSpendProof], None],
+        control_usage: Callable[[], Usage],
+        publish: Callable[[bytes], Awaitable[object]],
         yield_to_tap: Callable[[], Awaitable[None]],
     ) -> None:
-        self.proofs = DoubleSpendProofs(root)
-        self._conflicts, self._read_taps, self._write_own = conflicts, read_taps, write_own
+        self.proofs = DoubleSpendProofs(views.root)
+        self._views, self._control_usage = views, control_usage
+        self._conflicts, self._read_taps, self._write_own = views.cards.conflicts, read_taps, write_own
         self._post, self._on_proven, self._yield_to_tap = post, on_proven, yield_to_tap
+        self._publish = publish
         self._waiting: dict[bytes, None] = {}
+        self._received: list[DoubleSpendProof] = []
         self._wake = trio.Event()
+
+    def restore(self, proof: DoubleSpendProof) -> None:
+        """Apply a proof that is stored in own.db."""
+        self.proofs.remember(proof)
+        self.enqueue(import_taps(proof, self._views, self._post))
+
+    def receive(self, proof: DoubleSpendProof) -> None:
+        """Queue a verified proof from a DOUBLE_SPEND entry."""
+        self._received.append(proof)
+        self._wake.set()
 
     def enqueue(self, wristbands: Iterable[bytes]) -> None:
         self._waiting.update(dict.fromkeys(wristbands))
@@ -52,11 +68,21 @@ class Prover:
         while True:
             await self._wake.wait()
             self._wake = trio.Event()
-            while self._waiting:
+            while self._waiting or self._received:
+                await self._adopt_received()
                 wristbands = list(islice(self._waiting, _WRISTBANDS_PER_BATCH))
                 for wristband in wristbands:
                     del self._waiting[wristband]
                 await self._prove([conflict for wristband in wristbands for conflict in self._conflicts(wristband)])
+
+    async def _adopt_received(self) -> None:
+        received, self._received = self._received, []
+        news = [proof for proof in received if any(missing_taps(proof, self._views.cards))]
+        if new := self.proofs.unstored(news):
+            await self._write_own(partial(_store_proofs, new))
+        for proof in new.values():
+            await self._yield_to_tap()
+            self.restore(proof)
 
     async def _prove(self, conflicts: Sequence[Conflict]) -> None:
         taps = await self._read_taps(self.proofs.to_read(conflicts))
@@ -78,6 +104,10 @@ class Prover:
             self.proofs.remember(proof)
         for conflict, proof in proven:
             self._on_proven(conflict, proof)
+        for _, proof in proven:
+            if should_publish(proof, self._views.proofs, self._control_usage()):
+                await self._yield_to_tap()
+                await self._publish(proof.data)
 
 
 def _store_proofs(proofs: dict[bytes, DoubleSpendProof], store: BatchStore) -> None:

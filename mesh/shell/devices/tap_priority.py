@@ -22,7 +22,7 @@ TAP_SWITCH_INTERVAL_S: Final = 0.0002
 
 
 class TapPriority:
-    """The process's tap gate. :meth:`begin` may be called from any thread, the rest only from the trio thread."""
+    """The process's tap gate. :meth:`begin` and `in_tap` may be used from any thread, the rest only from trio's."""
 
     def __init__(self) -> None:
         self._in_tap = False
@@ -30,6 +30,10 @@ class TapPriority:
         self._yield_deadline = math.inf
         self._gc_was_enabled = gc.isenabled()
         self._switch_s = sys.getswitchinterval()
+
+    @property
+    def in_tap(self) -> bool:
+        return self._in_tap
 
     def begin(self) -> None:
         """Pause background work, because a wristband was detected."""

@@ -8,27 +8,22 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.entry import decode_entry
-from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import parse_revocation
-from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
-from mesh.replication.frontier import Segment
+from mesh.core.kinds import Role
+from mesh.core.revocation import Revocations
+from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.service.settings import DeviceSettings, read_settings
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
+from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.output import Json
-from mesh.views.config.document import VenueConfigView
+from mesh.views.config.document import VenueConfig
 from mesh.views.membership.devices import DevicesView
-from mesh.views.membership.trust import TrustView
 
 
 class Severity(Enum):
@@ -62,13 +57,14 @@ class NewestEntry:
 
 @dataclass(slots=True)
 class StoreSummary:
-    trust: TrustView
-    document: VenueConfigView
+    revocations: Revocations
+    config: VenueConfig | None
+    config_problem: str | None
     devices: DevicesView
-    entries: int = 0
-    authors: set[str] = field(default_factory=set)
+    entries: int
+    authors: set[str]
     """Names of the other devices whose logs are here."""
-    newest: NewestEntry | None = None
+    newest: NewestEntry | None
 
 
 @dataclass
@@ -137,64 +133,23 @@ def _read_lock_owner(directory: Path) -> str | None:
 
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
-    trust = TrustView()
-    summary = StoreSummary(trust, VenueConfigView(trust), DevicesView(identity.root))
-    for name in (OWN_FILE, REPLICA_FILE):
-        if (directory / name).exists():
-            with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
-                summary.entries += store.size()[0]
-                for _, body in store.statements():
-                    _apply_revocation(body, identity, summary)
-                for log in store.logs():
-                    _fold_log(store, log, identity, summary)
-    return summary
-
-
-def _fold_log(store: BatchStore, log: StoredLog, identity: Identity, summary: StoreSummary) -> None:
-    try:
-        genesis = parse_genesis(log.genesis, identity.root)
-    except PeerError:
-        return  # Skip invalid logs; 'tapmesh log verify' reports them.
-    author = genesis.certificate
-    if author.serial != identity.certificate.serial:
-        summary.authors.add(author.name)
-        for time_ms in _head_times(store, log):
-            if summary.newest is None or time_ms > summary.newest.time_ms:
-                summary.newest = NewestEntry(author.name, time_ms)
-    if genesis.lane is not Lane.CONTROL:
-        return
-    summary.devices.add(author)
-    summary.trust.open_log(log.log_id, author.serial)
-    for entries in store.runs(log.log_id):
-        try:
-            batch = validate_batch(log.log_id, entries)
-        except PeerError:
-            return
-        summary.trust.fold(batch)
-        for seq, (fields, identifier) in enumerate(zip(batch.fields, batch.ids, strict=True), batch.first_seq):
-            body = fields[6]
-            assert isinstance(body, bytes)
-            if fields[5] == Kind.VENUE_CHANGE:
-                summary.document.fold(batch.log_id, seq, identifier, author.roles, body)
-            elif fields[5] == Kind.DEVICE and Role.MANAGER in author.roles:
-                summary.devices.fold(body)
-            elif fields[5] == Kind.REVOCATION:
-                _apply_revocation(body, identity, summary)
-
-
-def _apply_revocation(body: bytes, identity: Identity, summary: StoreSummary) -> None:
-    with suppress(PeerError):
-        summary.trust.revoke(parse_revocation(body, identity.root))
-
-
-def _head_times(store: BatchStore, log: StoredLog) -> Iterator[int]:
-    for branch in log.branches:
-        seq = branch.head.seq
-        for entry in store.read_entries(log.log_id, Segment(branch.number, seq, seq)):
-            try:
-                yield decode_entry(entry).time_ms
-            except PeerError:
-                continue
+    with open_stored_state(directory, identity.certificate, identity.root) as state:
+        views, own_serial = state.views, identity.certificate.serial
+        others = {
+            log_id: genesis.certificate.name
+            for log_id, genesis in state.geneses.items()
+            if genesis.certificate.serial != own_serial
+        }
+        times = [NewestEntry(name, state.last_ms[log_id]) for log_id, name in others.items() if log_id in state.last_ms]
+        return StoreSummary(
+            views.trust.revocations,
+            views.venue.document(),
+            views.venue.problem(),
+            views.devices,
+            state.entries,
+            set(others.values()),
+            max(times, key=lambda entry: entry.time_ms, default=None),
+        )
 
 
 READY: Final = "READY"

@@ -61,7 +61,7 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
             f"venue {identity.root.fingerprint}"
         )
         checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": identity.root.venue_id.hex()})]
-        if isinstance(device.stored, StoreSummary) and certificate.serial in device.stored.trust.revocations:
+        if isinstance(device.stored, StoreSummary) and certificate.serial in device.stored.revocations:
             message = (
                 f"{certificate.name} was revoked by the venue's authority: peers refuse it, and its new sales are "
                 f"invalid"
@@ -91,7 +91,7 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
         return [from_error("settings", settings)]
     zone = settings.text("zone")
     stored = device.stored
-    document = stored.document.document() if isinstance(stored, StoreSummary) else None
+    document = stored.config if isinstance(stored, StoreSummary) else None
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
     if not device.has_role(*Role) or device.has_role(Role.SETTLEMENT):
@@ -133,12 +133,12 @@ def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
     stored = device.stored
     if isinstance(stored, TapmeshError) or isinstance(device.identity, TapmeshError):
         return []
-    document = stored.document.document()
+    document = stored.config
     known = stored.devices.all()
     facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(stored.authors), "entries": stored.entries}
     if document is None:
         sells = device.has_role(*_OFFLINE_ROLES)
-        text = f"no venue configuration: {stored.document.problem()}" + (
+        text = f"no venue configuration: {stored.config_problem}" + (
             "; without it no tap is accepted offline" if sells else ""
         )
         todo = "sync with another device, or run 'tapmesh device load STARTER' with a file from 'tapmesh venue starter'"

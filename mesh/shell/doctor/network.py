@@ -86,7 +86,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     own = NodeAnnouncement(
         identity.root.venue_id.hex()[:16], identity.certificate.node if device.running else "", "", 1
     )
-    revoked = () if isinstance(device.stored, TapmeshError) else device.stored.trust.revocations.serials()
+    revoked = () if isinstance(device.stored, TapmeshError) else device.stored.revocations.serials()
     zone = _status(device).get("zone") or settings.text("zone") or _only_zone(device)
     prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device))
     problem = no_network_reason(local_addresses, interfaces)
@@ -113,7 +113,7 @@ def _status(device: ExaminedDevice) -> dict[str, Any]:
 
 
 def _only_zone(device: ExaminedDevice) -> str | None:
-    document = None if isinstance(device.stored, TapmeshError) else device.stored.document.document()
+    document = None if isinstance(device.stored, TapmeshError) else device.stored.config
     return document.zones[0] if document is not None and len(document.zones) == 1 else None
 
 

@@ -46,6 +46,7 @@ from mesh.shell.service.status import StatusReporter
 from mesh.shell.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Json, Output
 from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
@@ -236,7 +237,7 @@ async def _run(
     warning = clock_warning(time.time())
     if warning is not None:
         output.emit("note", warning, text=warning)
-    async with open_device(options.directory, zone=options.zone or "") as device:
+    async with open_device(options.directory, zone=options.zone or "", progress=LoadProgress(output)) as device:
         freeze_loaded_objects()
         if role is not None and role not in device.certificate.roles:
             raise WrongRole(

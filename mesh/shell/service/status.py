@@ -30,7 +30,7 @@ from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotE
 from mesh.shell.service.catch_up import backlog_alert, backlog_fields
 from mesh.shell.service.notice_text import author_name, roles
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
-from mesh.shell.storage.stored_state import read_stored_state
+from mesh.shell.storage.stored_state import StoredState, open_stored_state
 from mesh.shell.system.alerts import alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -361,7 +361,13 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
-    state = read_stored_state(directory, certificate, root)
+    with open_stored_state(directory, certificate, root) as state:
+        return _stored_status(directory, root, certificate, state, now_ms)
+
+
+def _stored_status(
+    directory: Path, root: VenueRoot, certificate: DeviceCertificate, state: StoredState, now_ms: int
+) -> dict[str, Json]:
     at_risk = MoneyAtRisk()
     own_logs = [
         _own_log(OwnLogReplicas(log_id, head_seq, -1, -1, ()), lane, state.views.receipts.safe_seq(log_id))

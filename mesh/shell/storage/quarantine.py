@@ -23,7 +23,7 @@ from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_bat
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.errors import LocalError, PeerError
 from mesh.shell.storage.bootstrap import import_saved_bootstrap
-from mesh.shell.storage.loading import read_validated_batches
+from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.files import sync_directory
@@ -100,7 +100,7 @@ def _is_intact(path: Path, root: VenueRoot) -> bool:
             store.check()
             for log in store.logs():
                 parse_genesis(log.genesis, root)
-                deque(read_validated_batches(store, log), maxlen=0)
+                deque(LogReplay(store, log).batches(), maxlen=0)
     except (StoreDamaged, PeerError):
         return False
     return True

@@ -53,6 +53,8 @@ class Replica:
         self._failed = False
         self._enqueued = 0
         self._committed = 0
+        self._synced = 0
+        self._sync_wanted = 0
         self._unsynced: Heights = {}
         self._synced_at = -math.inf
         self._changed = trio.Condition()
@@ -82,6 +84,14 @@ class Replica:
             self._flush_requested.set()
         async with self._changed:
             while self._committed < target:
+                await self._changed.wait()
+
+    async def durable(self) -> None:
+        """Wait until all writes queued so far would survive a power cut."""
+        self.put(lambda store: None, 0)  # Wakes the writer, which then finds a sync due.
+        target = self._sync_wanted = self._enqueued
+        async with self._changed:
+            while self._synced < target:
                 await self._changed.wait()
 
     async def read(self, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
@@ -121,14 +131,18 @@ class Replica:
                 self._wake.set()
 
     def _sync_due(self) -> float:
-        return self._synced_at + REPLICA_SYNC_S if self._unsynced else math.inf
+        is_needed = bool(self._unsynced) or self._synced < self._sync_wanted <= self._committed
+        return self._synced_at + REPLICA_SYNC_S if is_needed else math.inf
 
     async def _sync(self) -> None:
         await self.yield_to_tap()
         heights, self._unsynced = self._unsynced, {}
         await self._in_thread(self._sync_writer)
         self._synced_at = trio.current_time()
+        self._synced = self._committed
         self.on_durable(heights)
+        async with self._changed:
+            self._changed.notify_all()
 
     def _sync_writer(self) -> None:
         try:

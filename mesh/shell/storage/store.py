@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, split_batch
 from mesh.core.entry import Position, entry_id
@@ -65,6 +65,8 @@ class StoredBatch:
     last_seq: int
     verified: bool
     blob: bytes
+    tip: bytes = b""
+    """The id of the last entry, as the row states it."""
 
 
 class BatchStore:
@@ -159,44 +161,37 @@ class BatchStore:
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def logs(self) -> list[StoredLog]:
-        """Return every log with its branches and their tips."""
-        found = []
-        for number, log_id, genesis in list(self._execute("SELECT number, log_id, genesis FROM log ORDER BY number")):
-            assert isinstance(number, int) and isinstance(log_id, bytes) and isinstance(genesis, bytes)
-            branches = [branch for branch in self._branches(number) if branch.tips]
-            if branches:
-                found.append(StoredLog(log_id, genesis, branches))
-        return found
+        """Return every log with its branches, whose tips are their first and last entries."""
+        sql = (
+            "SELECT log.number, log_id, genesis, branch.number, from_seq, prev, parent, attached, last_seq, tip "
+            "FROM log CROSS JOIN branch ON branch.log = log.number CROSS JOIN run ON run.number = (SELECT number "
+            "FROM run WHERE log = branch.log AND branch = branch.number ORDER BY first_seq DESC LIMIT 1) "
+            "ORDER BY log.number, branch.number"
+        )
+        found: dict[bytes, StoredLog] = {}
+        rows: list[Any] = list(self._execute(sql))
+        for log, log_id, genesis, number, from_seq, prev, parent, attached, last_seq, tip in rows:
+            self._log_numbers[log_id] = log
+            head = Position(last_seq, tip)
+            tips = [head]
+            if from_seq != last_seq:
+                tips.insert(0, Position(from_seq, self._first_id(log, number) if from_seq else entry_id(genesis)))
+            branch = Branch(number, from_seq, prev, head, parent, bool(attached), tips)
+            found.setdefault(log_id, StoredLog(log_id, genesis, [])).branches.append(branch)
+        return list(found.values())
 
-    def _branches(self, log: int) -> Iterator[Branch]:
-        rows = list(self._execute("SELECT number, from_seq, prev, parent, attached FROM branch WHERE log = ?", (log,)))
-        for number, from_seq, prev, parent, attached in rows:
-            assert isinstance(number, int) and isinstance(from_seq, int) and isinstance(prev, bytes)
-            assert parent is None or isinstance(parent, int)
-            sql = "SELECT last_seq, tip FROM run WHERE log = ? AND branch = ? ORDER BY first_seq"
-            tips = []
-            for seq, tip in self._execute(sql, (log, number)):
-                assert isinstance(seq, int) and isinstance(tip, bytes)
-                tips.append(Position(seq, tip))
-            first = self._first_id(log, number)
-            if tips and first is not None and tips[0].seq != from_seq:
-                tips.insert(0, Position(from_seq, first))
-            head = tips[-1] if tips else Position(from_seq, prev)
-            yield Branch(number, from_seq, prev, head, parent, bool(attached), tips)
-
-    def _first_id(self, log: int, branch: int) -> bytes | None:
+    def _first_id(self, log: int, branch: int) -> bytes:
         sql = (
             "SELECT last_seq - first_seq + 1, entries FROM run WHERE log = ? AND branch = ? ORDER BY first_seq LIMIT 1"
         )
-        for count, blob in self._execute(sql, (log, branch)):
-            assert isinstance(count, int) and isinstance(blob, bytes)
-            try:
-                return entry_id(split_batch(count, blob)[0])
-            except PeerError as error:
-                raise StoreDamaged(
-                    f"{self.path} contains a malformed batch ({error}); the file was not modified"
-                ) from error
-        return None
+        ((count, blob),) = self._execute(sql, (log, branch))
+        assert isinstance(count, int) and isinstance(blob, bytes)
+        try:
+            return entry_id(split_batch(count, blob)[0])
+        except PeerError as error:
+            raise StoreDamaged(
+                f"{self.path} contains a malformed batch ({error}); the file was not modified"
+            ) from error
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         """Read as many whole batches from the start of `segment` as fit into one frame; None if there are none.
@@ -283,13 +278,16 @@ class BatchStore:
         assert isinstance(size, int) and isinstance(unverified, int)
         return size, unverified
 
-    def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
-        """Yield a log's rows, branch by branch."""
-        sql = "SELECT branch, first_seq, last_seq, verified, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
-        for branch, first, last, verified, blob in self._execute(sql, (self._log_number(log_id),)):
-            assert isinstance(branch, int) and isinstance(first, int) and isinstance(last, int)
-            assert isinstance(blob, bytes)
-            yield StoredBatch(branch, first, last, bool(verified), blob)
+    def stored_batches(self, log_id: bytes, segment: Segment | None = None) -> Iterator[StoredBatch]:
+        """Yield a log's rows branch by branch, or only those that overlap `segment`."""
+        select = "SELECT branch, first_seq, last_seq, verified, entries, tip"
+        if segment is None:
+            sql = f"{select} FROM run WHERE log = ? ORDER BY branch, first_seq"
+            rows: Iterator[Any] = self._execute(sql, (self._log_number(log_id),))
+        else:
+            rows = self._execute(f"{select} {_OVERLAPPING} ORDER BY first_seq", self._segment_values(log_id, segment))
+        for branch, first, last, verified, blob, tip in rows:
+            yield StoredBatch(branch, first, last, bool(verified), blob, tip)
 
     # Released names: Device.read_store and Device.write_own pass this class to callers.
     read_run, stored_runs = read_batch, stored_batches

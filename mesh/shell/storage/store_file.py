@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -44,6 +45,19 @@ CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NUL
 """Backward-compatible additions. Older programs ignore them, so the schema version is unchanged."""
 
 
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The format of a file: its SQLite application id, schema version and tables."""
+
+    application_id: int
+    version: int
+    schema: str
+    additions: str = ""
+
+
+LOG_LAYOUT: Final = Layout(APPLICATION_ID, SCHEMA_VERSION, _SCHEMA, _SCHEMA_ADDITIONS)
+
+
 class StoreDamaged(StorageError):
     """The file is corrupt or is not a tapmesh store."""
 
@@ -65,8 +79,16 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
 class StoreFile:
     """A connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL."""
 
-    def __init__(self, path: Path, synchronous: str, *, vfs: str | None = None, read_only: bool = False) -> None:
-        self.path = path
+    def __init__(
+        self,
+        path: Path,
+        synchronous: str,
+        *,
+        vfs: str | None = None,
+        read_only: bool = False,
+        layout: Layout = LOG_LAYOUT,
+    ) -> None:
+        self.path, self._layout = path, layout
         self._failed = False
         flags = apsw.SQLITE_OPEN_URI | (
             apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
@@ -101,23 +123,23 @@ class StoreFile:
         checkpoint_wal(self.db, self.path)
         with self.transaction():
             if is_new:
-                self.db.execute(_SCHEMA)
-                self.db.execute(f"PRAGMA application_id={APPLICATION_ID}")
+                self.db.execute(self._layout.schema)
+                self.db.execute(f"PRAGMA application_id={self._layout.application_id}")
             # Write the version even if it is unchanged. WAL truncation is not synced, so a power cut could bring back
             # the old, incomplete WAL and replay stale pages over newer ones. Only a commit that really writes makes the
             # truncation durable; a no-op such as `INSERT OR IGNORE` does not.
-            self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
-            self.db.execute(_SCHEMA_ADDITIONS)
+            self.db.execute(f"PRAGMA user_version={self._layout.version}")
+            self.db.execute(self._layout.additions)
 
     def _check_format(self) -> None:
         application = self.db.execute("PRAGMA application_id").fetchone()
         ((version,),) = self.db.execute("PRAGMA user_version").fetchall()
-        if application != (APPLICATION_ID,):
+        if application != (self._layout.application_id,):
             raise StoreDamaged(f"{self.path} is not a tapmesh store; the file was not modified")
-        if version != SCHEMA_VERSION:
+        if version != self._layout.version:
             raise StoreDamaged(
-                f"{self.path} has schema version {version}, but this program requires {SCHEMA_VERSION}; the file was "
-                "not modified"
+                f"{self.path} has schema version {version}, but this program requires {self._layout.version}; the "
+                "file was not modified"
             )
 
     def sync(self) -> None:
@@ -128,7 +150,7 @@ class StoreFile:
         try:
             self.db.execute("PRAGMA synchronous=FULL")
             with self.transaction():
-                self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
+                self.db.execute(f"PRAGMA user_version={self._layout.version}")
             self.db.execute("PRAGMA synchronous=NORMAL")
         except apsw.Error as error:
             raise StorageError(f"{self.path}: disk write failed ({error}); check the disk") from error

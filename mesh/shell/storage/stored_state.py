@@ -1,89 +1,115 @@
-"""The views of a device, read from its files without changing them."""
+"""A device's views for `status` and `doctor`, read from its files without changing them. The device may be running.
+
+They start from the checkpoint, if it is usable. Money entries after it are counted but not folded, so the views of
+wristbands, vouchers and till totals are incomplete.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from contextlib import closing, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
+from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.replication.events import Effect, LogUntrusted, Revoked
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.node import Node
-from mesh.shell.storage.loading import read_validated_batches
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
+from mesh.shell.storage.loading import replay_retained
+from mesh.shell.storage.replay import LogReplay, plan_replays, require_all_logs
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.views.device_views import DeviceViews
+from mesh.views.tables import Tables
 
 
 class StoredState:
-    """Views rebuilt from a device's files. A temporary node detects forks and revocations, as it does at startup."""
+    """Views rebuilt from a device's stores, by file name. A temporary node detects forks and revocations."""
 
-    def __init__(self, certificate: DeviceCertificate, root: VenueRoot) -> None:
-        self._root = root
+    def __init__(
+        self, certificate: DeviceCertificate, root: VenueRoot, stores: Mapping[str, BatchStore], tables: Tables
+    ) -> None:
         self._node = Node(certificate, root, "")
         self.quotas = self._node.quotas
         self.own: dict[bytes, tuple[Lane, int]] = {}
-        self.views = DeviceViews(root, own_logs=self.own.keys())
-        self.entries = 0
-        self.logs = 0
-
-    def read(self, store: BatchStore, *, is_own: bool) -> None:
-        if is_own:
-            for _, body in store.statements():
+        """The lane and head seq of each log of this device."""
+        self.views = DeviceViews(root, own_logs=self.own.keys(), tables=tables)
+        self.geneses: dict[bytes, Genesis] = {}
+        self.last_ms: dict[bytes, int] = {}
+        """The time of each log's newest entry."""
+        coverage = Coverage(tables)
+        replays = {name: plan_replays(store, coverage) for name, store in stores.items()}
+        all_replays = [replay for of_store in replays.values() for replay in of_store]
+        require_all_logs(all_replays, coverage)
+        self.logs = len(all_replays)
+        self.entries = sum(
+            branch.head.seq - branch.from_seq + 1 for replay in all_replays for branch in replay.log.branches
+        )
+        for _, body in stores[OWN_FILE].statements() if OWN_FILE in stores else ():
+            with suppress(PeerError):
+                self._apply_effects(self._node.restore_revocation(body))
+        for name, of_store in replays.items():
+            for replay in of_store:
+                with suppress(PeerError):  # Skip invalid logs; 'tapmesh log verify' reports them.
+                    self._open_log(replay, parse_genesis(replay.log.genesis, root), is_own=name == OWN_FILE)
+        self._apply_effects(replay_retained(self._node, self.views, coverage, self.geneses))
+        for name, of_store in replays.items():
+            for replay in (replay for replay in of_store if replay.log.log_id in self.geneses):
                 with suppress(PeerError):
-                    self._apply_effects(self._node.restore_revocation(body))
-        for log in store.logs():
-            self.logs += 1
-            self.entries += sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches)
-            with suppress(PeerError):  # Skip invalid logs; 'tapmesh log verify' reports them.
-                genesis = parse_genesis(log.genesis, self._root)
-                if is_own:
-                    self._add_own(log, genesis.lane)
-                self._apply_effects(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
-                segments = [Segment(branch.number, 1, branch.head.seq) for branch in log.branches if branch.head.seq]
-                self.quotas.charge(genesis, log.log_id, store.measure(log.log_id, segments))
-                if genesis.lane is Lane.CONTROL:
-                    self._fold(store, log, genesis)
-                else:
-                    self._record_activity(store, log, genesis)
+                    self._read_log(stores[name], replay)
 
-    def _fold(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        for batch in read_validated_batches(store, log):
-            self.views.fold(batch, genesis, self._node.untrusted_from.get(log.log_id))
-            self._apply_effects(self._node.restore_control(batch))
+    def _open_log(self, replay: LogReplay, genesis: Genesis, *, is_own: bool) -> None:
+        log = replay.log
+        self.geneses[log.log_id] = genesis
+        if is_own:
+            self.own[log.log_id] = genesis.lane, log.branches[OWN_BRANCH].head.seq
+        self.views.open_log(log.log_id, genesis)
+        self._apply_effects(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
+
+    def _read_log(self, store: BatchStore, replay: LogReplay) -> None:
+        log, genesis, uncovered = replay.log, self.geneses[replay.log.log_id], replay.uncovered()
+        charged = [Segment(part.branch, max(1, part.first_seq), part.last_seq) for part in uncovered if part.last_seq]
+        self.quotas.charge(genesis, log.log_id, replay.covered.size_bytes + store.measure(log.log_id, charged))
+        heads = [Segment(branch.number, branch.head.seq, branch.head.seq) for branch in log.branches]
+        times_ms = [decode_entry(entry).time_ms for head in heads for entry in store.read_entries(log.log_id, head)]
+        self.last_ms[log.log_id] = max(times_ms)
+        if genesis.lane is Lane.MONEY:
+            self.views.open_bars.hear(log.log_id, genesis, decode_entry(log.genesis).time_ms, max(times_ms))
+        elif uncovered:
+            for batch in replay.batches():
+                self.views.fold(batch, genesis, self._node.untrusted_from.get(log.log_id))
+                if genesis.lane is Lane.CONTROL:
+                    self._apply_effects(self._node.restore_control(batch))
 
     def _apply_effects(self, effects: Iterable[Effect]) -> None:
         for effect in effects:
             match effect:
                 case Revoked(statement):
-                    self.views.cards.revoke(statement)
-                case LogUntrusted(log_id, from_seq) if log_id in self._node.frontier.logs:
-                    self.views.contest(log_id, self._node.frontier.logs[log_id].genesis, from_seq)
+                    self.views.trust.revoke(statement)
+                case LogUntrusted(log_id, from_seq) if log_id in self.geneses:
+                    self.views.trust.contest(log_id, from_seq)
                 case _:
                     pass
 
-    def _record_activity(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        """Record the times of a log's first and last entries without reading those in between."""
-        head = max(log.branches, key=lambda branch: branch.head.seq)
-        (last,) = store.read_entries(log.log_id, Segment(head.number, head.head.seq, head.head.seq))
-        self.views.devices.add(genesis.certificate)
-        first_ms, last_ms = (decode_entry(entry).time_ms for entry in (log.genesis, last))
-        self.views.open_bars.hear(log.log_id, genesis, first_ms, last_ms)
 
-    def _add_own(self, log: StoredLog, lane: Lane) -> None:
-        head_seq = log.branches[OWN_BRANCH].head.seq
-        self.own[log.log_id] = lane, head_seq
-
-
-def read_stored_state(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> StoredState:
-    state = StoredState(certificate, root)
-    for name in (OWN_FILE, REPLICA_FILE):
-        if (directory / name).exists():
-            with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
-                state.read(store, is_own=name == OWN_FILE)
-    return state
+@contextmanager
+def open_stored_state(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[StoredState]:
+    """Read a device's directory. The views read from its checkpoint until the block ends."""
+    with ExitStack() as files:
+        checkpoint = files.enter_context(closing(CheckpointFile(directory / CHECKPOINT_FILE, read_only=True)))
+        stores = {
+            name: files.enter_context(closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)))
+            for name in (OWN_FILE, REPLICA_FILE)
+            if (directory / name).exists()
+        }
+        try:
+            checkpoint.open()
+            state = StoredState(certificate, root, stores, Tables(checkpoint))
+        except CheckpointUnusable:
+            state = StoredState(certificate, root, stores, Tables())
+        yield state

@@ -98,6 +98,8 @@ class Runtime:
     """The name of the SQLite VFS, or None for the default."""
     free_bytes: Callable[[Path], int] = _free_bytes
     """The disk space available in a directory. May block."""
+    checkpoint_entries: int = 2_000
+    """The number of new entries that prompts a checkpoint. A restart folds about this many at most."""
 
 
 SYSTEM_RUNTIME: Final = Runtime()

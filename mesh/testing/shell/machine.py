@@ -32,6 +32,8 @@ CLOCK_OFFSET_MS_MAX: Final = 300_000
 THREAD_START_S: Final = (0.00005, 0.002)
 SYNC_S: Final = (0.001, 0.012)
 FREE_BYTES: Final = 8 * 1024**3
+CHECKPOINT_ENTRIES: Final = (4, 16, 64)
+"""Far below the default, so that a short run restarts from checkpoints and loses power while it writes them."""
 OPERATION_S: Final = 0.00002
 CACHE_SURVIVAL_PROBABILITY: Final = 0.7
 """Probability that data from a failed sync is still in the page cache when the next process starts."""
@@ -96,6 +98,7 @@ class SimMachine:
             monotonic_us=lambda: round(trio.current_time() * 1_000_000),
             vfs=vfs.name,
             free_bytes=lambda directory: self.free_bytes,
+            checkpoint_entries=random.Random(f"{seed}/{self.name}/checkpoints").choice(CHECKPOINT_ENTRIES),
         )
 
     def _derive_seed(self, seed: int, label: str) -> int:

@@ -17,6 +17,7 @@ from typing import Final, Protocol
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.device.coverage import Coverage
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
@@ -91,7 +92,7 @@ class SimProcess:
     ) -> None:
         self.world = world
         self.enrolled = enrolled
-        self.name = enrolled.certificate.name
+        self.certificate, self.name = enrolled.certificate, enrolled.certificate.name
         self.root: VenueRoot = enrolled.venue.root
         self.storage = storage
         self.rng = rng
@@ -132,13 +133,14 @@ class SimProcess:
 
     def start(self) -> None:
         """Load the stored state, as `open_device` does."""
-        loaded = load_stores(self, self.storage.own, self.storage.replica)
+        loaded = load_stores(self, self.storage.own, self.storage.replica, Coverage(self.views.tables))
         self.logs.earlier.extend(loaded.own_heads)
-        for proof in loaded.proofs:
-            self.prover.add_proof(proof)
         self.verifier.enqueue(self.storage.replica.unverified())
         for effect in loaded.effects:
             self._execute(effect)
+        for proof in loaded.proofs:
+            self.prover.restore(proof)
+        self.views.proofs.on_proof = self.prover.receive
         self.prover.prove_conflicts(self.cards.look_again())
         self._unsynced_logs = self.node.frontier.logs.keys() - self.own_logs
         self.storage.on_sync = self._on_replica_synced

@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, Protocol
 
-from mesh.core.certificate import VenueRoot
-from mesh.device.proofs import DoubleSpendProofs, find_signed_tap
-from mesh.replication.events import SignatureFailed
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.kinds import Kind, Lane
+from mesh.device.proofs import DoubleSpendProofs, find_signed_tap, import_taps, missing_taps, should_publish
+from mesh.replication.events import BatchImported, SignatureFailed
 from mesh.replication.node import Node
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.storage import SimStorage
@@ -25,6 +26,7 @@ class ProvingProcess(Protocol):
 
     alive: bool
     root: VenueRoot
+    certificate: DeviceCertificate
     node: Node
     views: DeviceViews
     storage: SimStorage
@@ -32,7 +34,9 @@ class ProvingProcess(Protocol):
 
     def store_of(self, log_id: bytes) -> MemoryStore: ...
     def post_soon(self, event: SignatureFailed) -> None: ...
-    def write_own(self, work: Callable[[MemoryStore], None]) -> None: ...
+    def post(self, event: BatchImported) -> None: ...
+    def append(self, lane: Lane, kind: int, body: bytes) -> None: ...
+    def write_own(self, work: Callable[[MemoryStore], None], done: Callable[[], None] = ...) -> None: ...
 
 
 class SimProver:
@@ -46,6 +50,22 @@ class SimProver:
         """Register a proof that is stored in own.db or about to be."""
         self.proofs.remember(proof)
         self.proven |= {tap.tap.card for tap in proof.taps}
+
+    def restore(self, proof: DoubleSpendProof) -> None:
+        """Apply a proof that is stored in own.db."""
+        self.add_proof(proof)
+        self.prove_conflicts(import_taps(proof, self._process.views, self._process.post))
+
+    def receive(self, proof: DoubleSpendProof) -> None:
+        """Adopt a published proof, once the event that delivered it has been handled."""
+        self._clock.after(0, partial(self._adopt, proof))
+
+    def _adopt(self, proof: DoubleSpendProof) -> None:
+        process = self._process
+        if process.alive and any(missing_taps(proof, process.views.cards)):
+            for digest in self.proofs.unstored([proof]):
+                store = partial(MemoryStore.put_evidence, digest=digest, body=proof.data)
+                process.write_own(store, partial(self.restore, proof))
 
     def prove_conflicts(self, band_ids: Iterable[bytes]) -> None:
         """Build and store proofs for wristbands that have a new conflict."""
@@ -83,6 +103,8 @@ class SimProver:
         for digest, new in self.proofs.unstored([proof]).items():
             self.add_proof(new)
             process.write_own(partial(MemoryStore.put_evidence, digest=digest, body=new.data))
+            if should_publish(new, process.views.proofs, process.node.quotas.usage(process.certificate, Lane.CONTROL)):
+                process.append(Lane.CONTROL, Kind.DOUBLE_SPEND, new.data)
 
     def _prove_remaining(self, band_id: bytes, conflict: Conflict) -> None:
         """Retry after the node has distrusted taps with invalid signatures, which may leave a different conflict."""

@@ -15,7 +15,7 @@ from typing import Final
 from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, split_batch
 from mesh.core.entry import Position, entry_id
 from mesh.errors import LocalError
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
 from mesh.ports import Chunk
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.storage.store import StoredBatch, StoredLog
@@ -249,11 +249,14 @@ class MemoryStore:
     def log_ids(self) -> list[bytes]:
         return list(self._genesis)
 
-    def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
+    def stored_batches(self, log_id: bytes, segment: Segment | None = None) -> Iterator[StoredBatch]:
         for number, branch in sorted(self._logs[log_id].items()):
-            for node in branch.nodes_from(branch.from_seq):
-                verified = node.last_seq < branch.verified_to
-                yield StoredBatch(number, node.first_seq, node.last_seq, verified, encode_batch(node.entries))
+            wanted = segment or Segment(number, branch.from_seq, ENTRY_SEQ_MAX)
+            for node in branch.nodes_from(branch.from_seq) if number == wanted.branch else ():
+                if node.first_seq <= wanted.last_seq and node.last_seq >= wanted.first_seq:
+                    verified = node.last_seq < branch.verified_to
+                    blob, tip = encode_batch(node.entries), entry_id(node.entries[-1])
+                    yield StoredBatch(number, node.first_seq, node.last_seq, verified, blob, tip)
 
     def unverified_entries(self) -> int:
         return sum(

@@ -1,0 +1,88 @@
+"""Which stored entries a checkpoint covers, so that a restart folds only the others. No I/O.
+
+The record is kept in the same tables as the views' state, and is therefore saved atomically with it. It names each
+covered range by the id of its last entry, so a checkpoint is valid for any stores that contain those entries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.entry import Position
+from mesh.core.kinds import Kind, Lane
+from mesh.core.quota import charged_bytes
+from mesh.entries.fields import KIND
+from mesh.replication.frontier import Branch, Frontier
+from mesh.views.device_views import REPLAYED_KINDS
+from mesh.views.tables import Table, Tables
+
+_RETAINED_KINDS: Final = REPLAYED_KINDS | {Kind.FORK_PROOF, Kind.REVOCATION}
+
+
+@dataclass(frozen=True, slots=True)
+class CoveredLog:
+    """A log's branches when the checkpoint was taken, and the bytes that they count towards the author's quota."""
+
+    branches: Sequence[Branch] = ()
+    size_bytes: int = 0
+
+
+def _encode(log: CoveredLog) -> object:
+    branches = [
+        (part.number, part.from_seq, part.prev, part.parent, part.attached, [(tip.seq, tip.id) for tip in part.tips])
+        for part in log.branches
+    ]
+    return branches, log.size_bytes
+
+
+def _decode(data: Any) -> CoveredLog:
+    branches = []
+    for number, from_seq, prev, parent, attached, pairs in data[0]:
+        tips = [Position(seq, identifier) for seq, identifier in pairs]
+        branches.append(Branch(number, from_seq, prev, tips[-1], parent, attached, tips))
+    return CoveredLog(branches, data[1])
+
+
+class Coverage:
+    """The record of folded entries. Report each batch to :meth:`add`, and call :meth:`update` before saving."""
+
+    def __init__(self, tables: Tables) -> None:
+        self.logs: Table[CoveredLog] = tables.open("covered logs", decode=_decode, encode=_encode)
+        self._retained: Table[tuple[bytes, bytes]] = tables.open("retained entries", decode=tuple)
+        self._sizes: dict[bytes, int] = {}
+        """The charged bytes of each log that was resumed or has grown."""
+        self._changed: set[bytes] = set()
+        self.uncovered = 0
+        """The number of entries added since the last :meth:`update`."""
+
+    def resume(self, log_id: bytes, covered: CoveredLog) -> None:
+        """Continue a log of the checkpoint. Call this before adding any of its batches."""
+        self._sizes[log_id] = covered.size_bytes
+
+    def add(self, batch: EntryBatch, genesis: Genesis) -> None:
+        """Record a batch that was folded into the views. Unlike folding, this is not idempotent."""
+        self._sizes[batch.log_id] = self.size_bytes(batch.log_id) + charged_bytes(batch)
+        self._changed.add(batch.log_id)
+        self.uncovered += len(batch.ids)
+        if genesis.lane is Lane.CONTROL:
+            for fields, identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
+                if fields[KIND] in _RETAINED_KINDS:
+                    self._retained[identifier] = batch.log_id, entry
+
+    def size_bytes(self, log_id: bytes) -> int:
+        return self._sizes.get(log_id, 0)
+
+    def update(self, frontier: Frontier) -> None:
+        """Write the changed logs to the tables. `frontier` must have exactly the entries that were folded."""
+        for log_id in sorted(self._changed):
+            branches = [replace(part, tips=part.tips.copy()) for part in frontier.logs[log_id].branches.values()]
+            self.logs[log_id] = CoveredLog(branches, self._sizes[log_id])
+        self._changed.clear()
+        self.uncovered = 0
+
+    def retained(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield (log id, entry) for the rare control entries that a restart applies again."""
+        return (retained for _, retained in self._retained.items())

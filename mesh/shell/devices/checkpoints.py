@@ -1,0 +1,124 @@
+"""Background task that saves the views to checkpoint.db, so that a restart folds only the entries after them.
+
+A checkpoint is committed only when the entries that it covers are durable; otherwise a power cut would invalidate it.
+A failed write costs time at the next start but no data, so it raises a warning and the device keeps running.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from contextlib import closing
+from functools import partial
+from typing import Final
+
+import trio
+
+from mesh.device.coverage import Coverage
+from mesh.errors import StorageError
+from mesh.replication.frontier import Frontier
+from mesh.shell.devices.tap_priority import TapPriority
+from mesh.shell.storage.checkpoint_file import CheckpointFile
+from mesh.shell.system.alerts import Alert
+from mesh.shell.system.runtime import Runtime
+from mesh.views.device_views import DeviceViews
+
+BULK_FACTOR: Final = 125
+"""While entries pour in, checkpoints are this many times rarer, because each would rewrite most wristbands."""
+_SETTLE_S: Final = 1.0
+_RETRY_S: Final = 60.0
+_STEPS_PER_THREAD_CALL: Final = 16
+
+
+class Checkpointer:
+    """The writer of one device's checkpoints. `begun` and `written` count them."""
+
+    def __init__(
+        self,
+        file: CheckpointFile,
+        views: DeviceViews,
+        coverage: Coverage,
+        frontier: Frontier,
+        priority: TapPriority,
+        runtime: Runtime,
+    ) -> None:
+        self._file, self._views, self._coverage, self._frontier = file, views, coverage, frontier
+        self._priority, self._in_thread, self._interval = priority, runtime.in_thread, runtime.checkpoint_entries
+        self._due = trio.Event()
+        self._failure: StorageError | None = None
+        self.begun = self.written = 0
+
+    def note_progress(self) -> None:
+        """Wake the task if enough entries have been folded."""
+        if self._coverage.uncovered >= self._interval:
+            self._due.set()
+
+    def save_while_loading(self, *, is_complete: bool) -> None:
+        """Save in the calling thread if one is due. At start-up, everything that was folded is already durable."""
+        if self._coverage.uncovered >= self._interval * (1 if is_complete else BULK_FACTOR):
+            try:
+                for _ in self._begin():
+                    pass
+            except StorageError as error:
+                self._failure = error
+            else:
+                self._end()
+
+    async def run(self, make_durable: Callable[[], Awaitable[None]]) -> None:
+        """Save until cancelled. `make_durable` waits until all entries folded so far would survive a power cut."""
+        while True:
+            if self._failure is None:
+                await self._due.wait()
+                await self._wait_for_lull()
+            else:
+                await trio.sleep(_RETRY_S)
+            await self._priority.yield_to_tap()
+            self._due = trio.Event()
+            with closing(self._begin()) as steps:
+                await make_durable()
+                try:
+                    await self._write(steps)
+                except StorageError as error:
+                    self._failure = error
+                else:
+                    self._end()
+
+    async def _wait_for_lull(self) -> None:
+        before = -math.inf
+        while before + self._interval <= self._coverage.uncovered < self._interval * BULK_FACTOR:
+            before = self._coverage.uncovered
+            await trio.sleep(_SETTLE_S)
+
+    def _begin(self) -> Generator[bool]:
+        self.begun += 1
+        with self._views.changing:
+            self._coverage.update(self._frontier)
+            return self._file.save(self._views.tables.begin_save())
+
+    async def _write(self, steps: Iterator[bool]) -> None:
+        has_more = True
+        while has_more:
+            await self._priority.yield_to_tap()
+            has_more = await self._in_thread(partial(self._write_until_tap, steps))
+
+    def _write_until_tap(self, steps: Iterator[bool]) -> bool:
+        for _ in range(_STEPS_PER_THREAD_CALL):
+            if not next(steps, False):
+                return False
+            if self._priority.in_tap:
+                break
+        return True
+
+    def _end(self) -> None:
+        with self._views.changing:
+            self._file.publish()
+            self._views.tables.end_save(self._file)
+        self._failure = None
+        self.written += 1
+
+    def alerts(self) -> list[Alert]:
+        if self._failure is None:
+            return []
+        cause = self._failure.__cause__ or self._failure
+        text = f"{self._file.path} cannot be written ({cause}). No sale is affected, but the next start will be slow"
+        return [Alert("checkpoint", text, "check the disk and its free space")]

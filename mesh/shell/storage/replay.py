@@ -1,0 +1,149 @@
+"""Reading of the stored batches that a checkpoint does not cover, with validation of their hash links."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+from mesh.core.chain import EntryBatch, split_batch, validate_batch
+from mesh.core.entry import LOG_ID_BYTES, Position, entry_id
+from mesh.device.coverage import Coverage, CoveredLog
+from mesh.errors import PeerError
+from mesh.replication.frontier import Branch, Segment
+from mesh.shell.storage.checkpoint_file import CheckpointUnusable
+from mesh.shell.storage.store import StoredBatch, StoredLog
+
+_STALE = "it covers entries that the stores no longer have"
+
+
+class ReplayableStore(Protocol):
+    """The read interface that a replay needs, implemented by `BatchStore` and by the simulator's store."""
+
+    @property
+    def path(self) -> Path: ...
+
+    def logs(self) -> list[StoredLog]: ...
+
+    def stored_batches(self, log_id: bytes, segment: Segment | None = None) -> Iterator[StoredBatch]: ...
+
+
+class BrokenStoredChain(PeerError):
+    """A log's stored batches do not form a hash chain."""
+
+
+class LogReplay:
+    """One stored log, less the part that is `covered`. Raises `CheckpointUnusable` unless that part is stored."""
+
+    def __init__(self, store: ReplayableStore, log: StoredLog, covered: CoveredLog | None = None) -> None:
+        self.store, self.log, self.covered = store, log, covered or CoveredLog()
+        self._known: dict[int, list[Branch]] = {branch.number: [] for branch in log.branches}
+        """The covered ranges by stored branch, ascending. Detached segments may have been joined since."""
+        for known in sorted(self.covered.branches, key=lambda known: known.from_seq):
+            self._known[self._find_branch(known)].append(known)
+        self._tips: dict[int, list[Position]] = {}
+        self._fork_points: dict[tuple[int, int], bytes] = {}
+        """(branch, seq) -> expected entry id, for fork points that have not been reached yet."""
+
+    def _find_branch(self, known: Branch) -> int:
+        for branch in self.log.branches:
+            if branch.from_seq <= known.from_seq and known.head.seq <= branch.head.seq:
+                if branch.head == known.head:
+                    return branch.number
+                place = Segment(branch.number, known.head.seq, known.head.seq)
+                if any(row.tip == known.head.id for row in self.store.stored_batches(self.log.log_id, place)):
+                    return branch.number
+        raise CheckpointUnusable(_STALE)
+
+    def _parts(self, branch: Branch) -> Iterator[Branch | Segment]:
+        """Yield a branch's covered ranges and the segments between them, in order."""
+        seq = branch.from_seq
+        for known in self._known[branch.number]:
+            if seq < known.from_seq:
+                yield Segment(branch.number, seq, known.from_seq - 1)
+            yield known
+            seq = known.head.seq + 1
+        if seq <= branch.head.seq:
+            yield Segment(branch.number, seq, branch.head.seq)
+
+    def uncovered(self) -> list[Segment]:
+        return [part for branch in self.log.branches for part in self._parts(branch) if isinstance(part, Segment)]
+
+    def batches(self) -> Iterator[EntryBatch]:
+        """Yield the uncovered batches. Raises `PeerError` for a broken chain, which SQLite's checks cannot detect."""
+        if entry_id(self.log.genesis)[:LOG_ID_BYTES] != self.log.log_id:
+            raise BrokenStoredChain("its genesis belongs to another log")
+        self._tips = {branch.number: [Position(branch.from_seq - 1, branch.prev)] for branch in self.log.branches}
+        self._fork_points = {
+            self._find_fork_point(branch): branch.prev for branch in self.log.branches if branch.parent is not None
+        }
+        if self.covered.branches:
+            for branch in self.log.branches:
+                for part in self._parts(branch):
+                    if isinstance(part, Segment):
+                        yield from map(self._validate, self.store.stored_batches(self.log.log_id, part))
+                    else:
+                        self._skip(branch.number, part)
+        else:  # Read every row, so that one without a branch is noticed.
+            yield from map(self._validate, self.store.stored_batches(self.log.log_id))
+        for branch in self.log.branches:
+            if (end := self._tips[branch.number][-1]) != branch.head:
+                raise BrokenStoredChain(f"it ends at seq {end.seq}, not at {branch.head.seq}")
+        if self._fork_points:
+            raise BrokenStoredChain("a branch forks from an entry that is not stored")
+
+    def branches(self) -> list[Branch]:
+        """Return the stored branches with the positions that :meth:`batches` has passed."""
+        return [replace(branch, tips=self._tips[branch.number][1:]) for branch in self.log.branches]
+
+    def _find_fork_point(self, branch: Branch) -> tuple[int, int]:
+        """Return the branch number and seq of the entry that precedes `branch`, searching its ancestors."""
+        by_number = {other.number: other for other in self.log.branches}
+        seq = branch.from_seq - 1
+        ancestor = branch
+        for _ in by_number:
+            found = None if ancestor.parent is None else by_number.get(ancestor.parent)
+            if found is None:
+                break
+            ancestor = found
+            if ancestor.from_seq <= seq <= ancestor.head.seq:
+                return ancestor.number, seq
+        raise BrokenStoredChain(f"the branch from seq {branch.from_seq} has no parent branch")
+
+    def _tips_before(self, number: int, first_seq: int, prev: bytes) -> list[Position]:
+        tips = self._tips.get(number)
+        if tips is None or tips[-1] != Position(first_seq - 1, prev):
+            raise BrokenStoredChain(f"the batch at seq {first_seq} has no stored predecessor")
+        return tips
+
+    def _skip(self, number: int, known: Branch) -> None:
+        self._tips_before(number, known.from_seq, known.prev).extend(known.tips)
+        for branch, seq in list(self._fork_points):
+            if branch == number and known.from_seq <= seq <= known.head.seq:
+                del self._fork_points[branch, seq]
+
+    def _validate(self, stored: StoredBatch) -> EntryBatch:
+        batch = validate_batch(self.log.log_id, split_batch(stored.last_seq - stored.first_seq + 1, stored.blob))
+        tips = self._tips_before(stored.branch, batch.first_seq, batch.prev)
+        if (stored.first_seq, stored.tip) != (batch.first_seq, batch.tip_id):
+            raise BrokenStoredChain(f"the batch at seq {batch.first_seq} does not match its row's metadata")
+        if len(tips) == 1 and len(batch.ids) > 1:
+            tips.append(Position(batch.first_seq, batch.ids[0]))
+        tips.append(Position(batch.last_seq, batch.tip_id))
+        for (branch, seq), prev in list(self._fork_points.items()):
+            if branch == stored.branch and batch.first_seq <= seq <= batch.last_seq:
+                if batch.ids[seq - batch.first_seq] != prev:
+                    raise BrokenStoredChain(f"a branch does not link to the entry at seq {seq}")
+                del self._fork_points[branch, seq]
+        return batch
+
+
+def plan_replays(store: ReplayableStore, coverage: Coverage) -> list[LogReplay]:
+    return [LogReplay(store, log, coverage.logs.get(log.log_id)) for log in store.logs()]
+
+
+def require_all_logs(replays: Sequence[LogReplay], coverage: Coverage) -> None:
+    """Raise `CheckpointUnusable` if the checkpoint covers a log that is not among `replays`."""
+    if not {replay.log.log_id for replay in replays}.issuperset(coverage.logs):
+        raise CheckpointUnusable(_STALE)
