@@ -35,7 +35,7 @@ from mesh.errors import LocalError, StorageError
 
 FIRST_RULES: Final = 2
 """The posting rules version of the first outbox. Each later version raises all revisions by one."""
-_TABLES: Final = """
+_TABLES: Final = f"""
 CREATE TABLE IF NOT EXISTS worth (
     change INTEGER PRIMARY KEY, name BLOB NOT NULL UNIQUE, revision INTEGER NOT NULL, card BLOB NOT NULL,
     operation INTEGER NOT NULL, account INTEGER NOT NULL, holder INTEGER NOT NULL, debit_minor INTEGER NOT NULL,
@@ -49,6 +49,7 @@ CREATE TABLE IF NOT EXISTS refused (
     address TEXT NOT NULL, name BLOB NOT NULL, answer TEXT NOT NULL, PRIMARY KEY (address, name)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS tap_reads ON tap (consumed);
+CREATE INDEX IF NOT EXISTS worth_losses ON worth (card) WHERE operation = {LOSS};
 """
 PROGRESS_INTERVAL_S: Final = 60.0
 """The interval between cursor snapshots, which is the resolution of `resend --since`."""
@@ -96,7 +97,7 @@ class BackendOutbox:
         self.newest: int = newest
         """The number of the newest change."""
         self.loss_candidates = {
-            wristband for (wristband,) in select(db, "SELECT card FROM worth WHERE operation = ?", (LOSS,))
+            wristband for (wristband,) in select(db, f"SELECT card FROM worth WHERE operation = {LOSS}")
         }
         """Wristbands that have a loss row, even of zero. Any further tap may change that row."""
 

@@ -308,8 +308,8 @@ class Sender:
                 await self._compare_heads()
                 return
             for data in page.receipts:
-                verify_check_response(data, self.root)
                 if not self.local.has_check_response(data):
+                    verify_check_response(data, self.root)
                     await self.local.publish_check_response(data)
                     published += 1
             self._checks_since, more = page.next_since, page.more

@@ -34,10 +34,19 @@ class DeviceLogs:
     def __init__(self, device: Device) -> None:
         self._device = device
         self._sells = bool(device.certificate.roles & SELLING)
+        self._heads: dict[tuple[bytes, int], LocalHead] = {}
+        """By log and branch. Few logs change between two rounds, and creating thousands of objects delays taps."""
 
     def heads(self) -> list[LocalHead]:
-        logs = self._device.node.frontier.logs.values()
-        return [LocalHead(log.log_id, branch.number, branch.head) for log in logs for branch in log.attached()]
+        heads = []
+        for log_id, log in self._device.node.frontier.logs.items():
+            for branch in log.branches.values():
+                if branch.attached:
+                    known = self._heads.get((log_id, branch.number))
+                    if known is None or known.head is not branch.head:
+                        known = self._heads[log_id, branch.number] = LocalHead(log_id, branch.number, branch.head)
+                    heads.append(known)
+        return heads
 
     def lane(self, log_id: bytes) -> Lane | None:
         log = self._device.node.frontier.logs.get(log_id)

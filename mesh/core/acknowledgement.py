@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.codec import Value
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
+from mesh.core.codec import Value, encode
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES
 from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
@@ -27,6 +27,11 @@ ACKNOWLEDGEMENT_VERSION: Final = 1
 STORE_EPOCH_BYTES: Final = 16
 COUNT_MAX: Final = 2**53
 """Largest count or sum; the largest integer every JSON reader keeps exact."""
+_HEADER: Final = b"\x8b\x01\x50"
+"""CBOR for an array of eleven, version 1, and the length of a log id."""
+_SEQ_AT: Final = len(_HEADER) + LOG_ID_BYTES
+_SEQ_WIDTHS: Final = {0x18: 1, 0x19: 2, 0x1A: 4}
+"""The bytes that follow each initial byte of a CBOR integer above 23."""
 
 
 class BadReceipt(PeerError):
@@ -127,6 +132,23 @@ def verify_acknowledgement(data: bytes, root: VenueRoot) -> VerifiedAcknowledgem
     ack = decode_acknowledgement(data)
     signer = verify_service_statement(data, ack.certificate, Domain.RECEIPT, root)
     return VerifiedAcknowledgement(ack, signer, data)
+
+
+def encode_origin(epoch: bytes, certificate: bytes) -> bytes:
+    """Return the bytes that end the payload of every acknowledgement from this epoch and signer."""
+    return encode(epoch) + encode(certificate)
+
+
+def peek_head(data: bytes, origin: bytes) -> tuple[bytes, int] | None:
+    """Return the log id and head seq that `data` claims, or None unless it ends in this :func:`encode_origin`.
+
+    This is ten times faster than decoding, because it validates nothing. Use it only to choose what to verify.
+    """
+    if not (data.startswith(_HEADER) and data.endswith(origin, _SEQ_AT, -SIGNATURE_BYTES)):
+        return None
+    width = _SEQ_WIDTHS.get(data[_SEQ_AT])
+    seq = data[_SEQ_AT] if width is None else int.from_bytes(data[_SEQ_AT + 1 : _SEQ_AT + 1 + width])
+    return data[len(_HEADER) : _SEQ_AT], seq
 
 
 def _validate(ack: Acknowledgement) -> None:

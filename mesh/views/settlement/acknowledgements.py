@@ -22,7 +22,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
+from mesh.core.acknowledgement import (
+    Acknowledgement,
+    decode_acknowledgement,
+    encode_origin,
+    peek_head,
+)
 from mesh.core.acknowledgement_batch import decode_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -76,6 +81,8 @@ class AcknowledgementsView:
         self._unverified_logs = dict.fromkeys(self._unverified)
         self._services: dict[bytes, _Service] = {}
         """By DER certificate."""
+        self._recent_origin: tuple[bytes, bytes] | None = None
+        """The encoded origin and the key of the live epoch whose individual acknowledgement was last decoded."""
         self._own_progress = 0
         self.batch_count = 0
         """The number of batches that have told this process something new."""
@@ -113,20 +120,30 @@ class AcknowledgementsView:
 
     def fold(self, body: bytes, carrier: bytes = b"") -> None:
         """Add an individual acknowledgement found in the log `carrier`. An invalid one is ignored."""
+        if self._recent_origin is not None and (head := peek_head(body, self._recent_origin[0])) is not None:
+            self._add_claim(self._recent_origin[1], *head, body, carrier)
+            return
         try:
             ack = decode_acknowledgement(body)
         except PeerError:
             return
-        if not self._is_new(ack):
-            return
         epoch_key = self._live_key(ack.certificate, ack.store_epoch)
-        if epoch_key is None or ack.log_id in self._own_logs:
-            self._verify_and_add(body)
+        if epoch_key is None:
+            self._add_if_new(body)
+        else:
+            self._recent_origin = encode_origin(ack.store_epoch, ack.certificate), epoch_key
+            self._add_claim(epoch_key, ack.log_id, ack.head_seq, body, carrier)
+
+    def _add_claim(self, epoch_key: bytes, log_id: bytes, seq: int, body: bytes, carrier: bytes) -> None:
+        if seq <= self._heads.individual(epoch_key, log_id)[0]:
             return
-        waiting, key = self._unverified.edit(ack.log_id, dict), epoch_key + carrier
-        self._unverified_logs[ack.log_id] = None
-        if key not in waiting or waiting[key][0] < ack.head_seq:
-            waiting[key] = ack.head_seq, body
+        if log_id in self._own_logs:
+            self._add_if_new(body)
+            return
+        waiting, key = self._unverified.edit(log_id, dict), epoch_key + carrier
+        self._unverified_logs[log_id] = None
+        if key not in waiting or waiting[key][0] < seq:
+            waiting[key] = seq, body
 
     def fold_batch(self, body: bytes) -> None:
         """Add an acknowledgement batch. An invalid one is ignored."""
@@ -155,6 +172,7 @@ class AcknowledgementsView:
         ended = tuple(service.live.pop(epoch) for epoch in succession.superseded if epoch in service.live)
         if ended:
             self._heads.drop_epochs(ended)
+            self._recent_origin = None
         for epoch in succession.superseded:
             self._epochs[service.key + epoch] = service.superseded.setdefault(epoch, body)
         if succession.epoch not in service.superseded:
@@ -173,14 +191,15 @@ class AcknowledgementsView:
             return
         del self._unverified_logs[log_id]
         for _, body in sorted((self._unverified.pop(log_id) or {}).values(), key=lambda claim: -claim[0]):
-            if self._is_new(decode_acknowledgement(body)):
-                self._verify_and_add(body)
+            self._add_if_new(body)
 
-    def _verify_and_add(self, body: bytes) -> None:
+    def _add_if_new(self, body: bytes) -> None:
         with suppress(PeerError):
-            verified = verify_acknowledgement(body, self._root)
-            ack = verified.receipt
-            epoch_key = self._add_live_epoch(self._service(verified.signer), ack.store_epoch)
+            ack = decode_acknowledgement(body)
+            if not self._is_new(ack):
+                return
+            signer = verify_service_statement(body, ack.certificate, Domain.RECEIPT, self._root)
+            epoch_key = self._add_live_epoch(self._service(signer), ack.store_epoch)
             self._count_progress(epoch_key, ack.log_id, ack.head_seq)
             self._heads.add_individual(epoch_key, ack.log_id, ack.head_seq, body)
 
