@@ -60,7 +60,7 @@ QUOTA_CONTROL_BYTES_MAX: Final = 128 * 1024 * 1024
 QUOTA_OFFICE_LOGS_MAX: Final = 2500
 """Control logs of a manager or gateway. Each office command that publishes something opens one."""
 QUOTA_FORWARDER_BYTES_MAX: Final = 2 * 1024 * 1024 * 1024
-"""Control bytes of a role that may publish the whole venue's acknowledgements: 375 MB for 400,000 sales."""
+"""Control bytes of a role that may publish the whole venue's acknowledgements: unbatched, 375 MB for 400,000 sales."""
 QUOTA_WARN_SHARE: Final = 0.75
 QUOTA_STOP_SHARE: Final = 0.95
 """A device starts no new work from here. The rest is for open orders, closing the drawer, and revocations."""

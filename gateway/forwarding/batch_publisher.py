@@ -86,9 +86,16 @@ class BatchPublisher:
                 self._withheld[ack.log_id] = ack, data
         if self._can_batch():
             published += await self._publish_batches()
-        if not self._can_batch():
-            published += await self._publish_withheld()
-        return published
+        return published + await self.publish_withheld()
+
+    async def publish_withheld(self) -> int:
+        """Publish the withheld acknowledgements if batches cannot be used. This needs no connection."""
+        if self._can_batch():
+            return 0
+        withheld, self._withheld = self._withheld, {}
+        for _, data in withheld.values():
+            await self._log.publish(data)
+        return len(withheld)
 
     def warnings(self) -> Iterator[tuple[str, str]]:
         """Yield each reason why acknowledgements are not batched, with its remedy."""
@@ -126,9 +133,3 @@ class BatchPublisher:
     def _is_covered(self, log_id: bytes) -> bool:
         withheld = self._withheld.get(log_id)
         return withheld is None or self._views.receipts.is_covered(withheld[0])
-
-    async def _publish_withheld(self) -> int:
-        withheld, self._withheld = self._withheld, {}
-        for _, data in withheld.values():
-            await self._log.publish(data)
-        return len(withheld)

@@ -206,6 +206,8 @@ class Sender:
             await self._synchronise()
         except PeerError as error:
             self._report_error(str(error))
+            if self.batches is not None:
+                self._count_published(await self.batches.publish_withheld())
             return self._forwarder.failed()
         return UPSTREAM_POLL_S
 
@@ -344,9 +346,12 @@ class Sender:
         published = await (self._publish_individually(due) if self.batches is None else self.batches.publish(due))
         if due and self.epochs is not None:
             self.epochs.on_published(decode_acknowledgement(due[-1]))
-        if published:
-            self.counters.published += published
-            self.notify(AcknowledgementsPublished(published))
+        self._count_published(published)
+
+    def _count_published(self, count: int) -> None:
+        if count:
+            self.counters.published += count
+            self.notify(AcknowledgementsPublished(count))
 
     async def _publish_individually(self, acks: list[bytes]) -> int:
         for data in acks:

@@ -46,6 +46,7 @@ class OpenLogs:
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
+        self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
         self._signer = signer
         self._prepared: dict[LogSlot, tuple[list[bytes], bytes]] = {}
@@ -55,7 +56,11 @@ class OpenLogs:
         """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
         if slot in self.heads:
             return
-        known = [*self.earlier, *self.heads.values()]
+        heads = self.heads
+        if slot == ACKNOWLEDGEMENTS and Lane.CONTROL in heads:
+            # A genesis that lists an END entry marks a restart, and acknowledgements still arrive during a shutdown.
+            heads = heads | {Lane.CONTROL: self._geneses[Lane.CONTROL]}
+        known = [*self.earlier, *heads.values()]
         log_ids = [head.log_id for head in known]
         # Sign again if a log was opened since: two logs that do not name each other look like two machines.
         if slot not in self._prepared or self._prepared[slot][0] != log_ids:
@@ -102,6 +107,8 @@ class OpenLogs:
         """Advance the heads once the result of :meth:`sign` is durable."""
         for slot, batch in batches.items():
             self.heads[slot] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
+            if batch.first_seq == 0:
+                self._geneses[slot] = KnownHead(batch.log_id, 0, batch.ids[0])
 
 
 def _genesis_body(certificate: bytes, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:

@@ -29,7 +29,7 @@ from mesh.views.config.document import VenueConfigView
 from mesh.views.wristbands.evidence import verify_proof
 from reader.card import BlankWristband, ValidWristband, is_child, read_card
 from tests.factory import EnrolledDevice, seal
-from tests.fuzz.targets import RECEIPT, WORLD, A, B, Target
+from tests.fuzz.targets import ACK_BATCH, RECEIPT, WORLD, A, B, Target
 from tests.vectors.make import BAR_A, BAR_B, SETTLEMENT, TILL, VENUE, payload_of, resigned
 
 _AUTHORITY: Final = VENUE._key
@@ -220,6 +220,7 @@ SIGNED: Final = {
             bytes([Kind.VENUE_CHANGE]) + _FIRST,
             bytes([Kind.DEVICE]) + BAR_A.certificate.der,
             bytes([Kind.RECEIPT]) + RECEIPT,
+            bytes([Kind.ACK_BATCH]) + ACK_BATCH,
             bytes([Kind.TAP]) + decode_entry(A[1]).body,
             bytes([Kind.ABORT]) + decode_entry(A[2]).body,
         ),

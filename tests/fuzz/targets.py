@@ -22,18 +22,32 @@ from gateway.settlement_api import (
     StatementPage,
     SuccessionRequest,
     UploadResponse,
+    decode_batch_request,
     decode_heads,
     decode_statement_page,
     decode_succession_request,
     decode_upload,
     decode_upload_response,
+    encode_batch_request,
     encode_heads,
     encode_statement_page,
     encode_succession_request,
     encode_upload,
     encode_upload_response,
 )
-from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement import (
+    Acknowledgement,
+    decode_acknowledgement,
+    encode_origin,
+    peek_head,
+    sign_acknowledgement,
+)
+from mesh.core.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    decode_acknowledgement_batch,
+    sign_acknowledgement_batch,
+)
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode, encode
@@ -81,6 +95,14 @@ LOG_ID: Final = WORLD.bar_a.log_id
 RECEIPT: Final = sign_acknowledgement(
     SETTLEMENT.sign,
     Acknowledgement(LOG_ID, 3, A[3][:32], 4, 650, 4, 1, (A[1][:32],), bytes(16), SETTLEMENT.certificate.der),
+)
+ACK_BATCH: Final = sign_acknowledgement_batch(
+    SETTLEMENT.sign,
+    AcknowledgementBatch(
+        (AcknowledgedHead(bytes(16), 300, None), AcknowledgedHead(LOG_ID, 3, 650)),
+        bytes(16),
+        SETTLEMENT.certificate.der,
+    ),
 )
 CHECK_ANSWER: Final = sign_check_response(
     SETTLEMENT.sign, CheckResponse(bytes(8), bytes(32), CheckVerdict.ALLOWED, 650, 9, SETTLEMENT.certificate.der)
@@ -170,7 +192,14 @@ def reread_case(data: bytes) -> bytes:
 
 
 def reread_receipt(data: bytes) -> bytes:
-    return sign_acknowledgement(lambda *_: data[-SIGNATURE_BYTES:], decode_acknowledgement(data))
+    peek_head(data, encode_origin(bytes(16), SETTLEMENT.certificate.der))  # Accepts any input.
+    ack = decode_acknowledgement(data)
+    assert peek_head(data, encode_origin(ack.store_epoch, ack.certificate)) == (ack.log_id, ack.head_seq)
+    return sign_acknowledgement(lambda *_: data[-SIGNATURE_BYTES:], ack)
+
+
+def reread_ack_batch(data: bytes) -> bytes:
+    return sign_acknowledgement_batch(lambda *_: data[-SIGNATURE_BYTES:], decode_acknowledgement_batch(data))
 
 
 def reread_check_answer(data: bytes) -> bytes:
@@ -263,6 +292,10 @@ PLAIN: Final = {
     "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(RULES_LATEST),), bytes_max=64),
     "card record": Target(lambda data: decode_record(data).encode(), (WORLD.band.sealed[:RECORD_BYTES],), bytes_max=64),
     "receipt": Target(reread_receipt, (RECEIPT,)),
+    "ack batch": Target(reread_ack_batch, (ACK_BATCH,)),
+    "ack batch request": Target(
+        lambda data: encode_batch_request(decode_batch_request(data)), (encode_batch_request([bytes(16), LOG_ID]),)
+    ),
     "check request": Target(
         lambda data: decode_check_request(data).encode(), (CheckRequest(bytes(8), bytes(32), Limit.TAPS).encode(),)
     ),

@@ -1,17 +1,20 @@
-"""Settlement across ledger epochs: the view against a plain model, in every arrival order."""
+"""Settlement across ledger epochs: the view against a plain model, in every format and arrival order, with restarts."""
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.kinds import Role
 from mesh.core.revocation import parse_revocation
 from mesh.core.succession import sign_succession
 from mesh.limits import STORE_EPOCHS_MAX
 from mesh.views.membership.trust import TrustView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
+from mesh.views.tables import Tables
 from tests.factory import Venue
+from tests.saved_tables import save
 
 VENUE = Venue()
 SERVICES = [VENUE.device(name, Role.SETTLEMENT) for name in ("first", "second")]
@@ -26,6 +29,11 @@ def epoch(number):
 def receipt(signer, number, log_id, seq):
     fields = (log_id, seq, bytes(32), seq + 1, 0, seq + 1, 0, (), epoch(number), signer.certificate.der)
     return sign_acknowledgement(signer.sign, Acknowledgement(*fields))
+
+
+def batch(signer, number, seqs):
+    heads = tuple(AcknowledgedHead(log_id, seq, 0) for log_id, seq in sorted(seqs.items()))
+    return sign_acknowledgement_batch(signer.sign, AcknowledgementBatch(heads, epoch(number), signer.certificate.der))
 
 
 def succession(signer, number, superseded):
@@ -43,18 +51,25 @@ service_numbers, epoch_numbers = st.sampled_from([0, 0, 1]), st.integers(0, 2)
     data=st.data(),
 )
 def test_log_is_settled_as_far_as_every_live_epoch_acknowledged_it(receipts, successions, revoked, data):
-    trust = TrustView()
-    view = AcknowledgementsView(VENUE.root, {OWN}, trust)
+    trust, tables = TrustView(), Tables()
+    view = AcknowledgementsView(VENUE.root, {OWN}, trust, tables)
     events = [
-        *((view.fold, receipt(SERVICES[s], e, log, seq)) for s, e, seq in receipts for log in (OWN, OTHER)),
-        *((view.fold_succession, succession(SERVICES[s], e, old - {e})) for s, e, old in successions),
-        *((trust.revoke, parse_revocation(VENUE.revocation(SERVICES[s]), VENUE.root)) for s in revoked),
-        (view.verify, OTHER),
+        *(("fold_succession", succession(SERVICES[s], e, old - {e})) for s, e, old in successions),
+        *(("revoke", parse_revocation(VENUE.revocation(SERVICES[s]), VENUE.root)) for s in revoked),
+        ("verify", OTHER),
     ]
-    for apply, argument in data.draw(st.permutations(events)):
+    for s, e, seq in receipts:
+        if data.draw(st.booleans(), label="in a batch"):
+            events.append(("fold_batch", batch(SERVICES[s], e, {OWN: seq, OTHER: seq})))
+        else:
+            events += [("fold", receipt(SERVICES[s], e, log, seq)) for log in (OWN, OTHER)]
+    for method, argument in data.draw(st.permutations(events)):
         progress = view.own_progress
-        apply(argument)
+        getattr(trust if method == "revoke" else view, method)(argument)
         assert view.own_progress >= progress
+        if data.draw(st.booleans(), label="restart"):
+            tables = save(tables)
+            view = AcknowledgementsView(VENUE.root, {OWN}, trust, tables)
     view.verify(OTHER)
 
     known = {(s, e) for s, e, _ in receipts + successions if s not in revoked}

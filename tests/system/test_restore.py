@@ -9,6 +9,7 @@ from random import Random
 import pytest
 import trio
 
+from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import OVERDUE_S, EpochTracker
 from gateway.forwarding.sender import Sender
 from gateway.forwarding.settlement import DeviceLogs
@@ -19,6 +20,7 @@ from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.succession import sign_succession
+from mesh.device.upgrades import UpgradeTracker
 from mesh.limits import ACK_DELAY_S_MAX, STORE_EPOCHS_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
@@ -28,7 +30,7 @@ from tests.factory import Venue
 class Site:
     """A bar with its own uplink. The test steps its sender and its clock."""
 
-    def __init__(self, venue, directory, bar):
+    def __init__(self, venue, directory, bar, *, batches):
         self.venue, self.directory, self.bar, self.now = venue, directory, bar, 0.0
         self.service = venue.device("settlement", Role.SETTLEMENT)
         self.home = self.service.write_directory(directory / "settlement")
@@ -39,6 +41,10 @@ class Site:
         self.sender = Sender(
             DeviceLogs(bar), self.client, bar.root, Random(1), lambda _: None, lambda: self.now, epochs=self.epochs
         )
+        if batches:
+            outdated = UpgradeTracker(bar.node.frontier.logs, bar.trust.revocations).outdated
+            logs, now = self.sender.local, self.sender.now
+            self.sender.batches = BatchPublisher(bar.views, bar.root, self.client, logs, outdated, now)
 
     @asynccontextmanager
     async def serving(self, home=None, **options):
@@ -87,11 +93,11 @@ class Site:
         )
 
 
-@pytest.fixture
-async def site(tmp_path):
+@pytest.fixture(params=[True, pytest.param(False, marks=pytest.mark.full)], ids=["batches", "individual"])
+async def site(tmp_path, request):
     venue = Venue()
     async with open_device(venue.device("bar", Role.READER).write_directory(tmp_path / "bar")) as bar:
-        yield Site(venue, tmp_path, bar)
+        yield Site(venue, tmp_path, bar, batches=request.param)
 
 
 async def test_backups_are_restored_in_any_order(site):

@@ -38,6 +38,7 @@ from mesh.replication.messages import (
 )
 from mesh.views.wristbands.evidence import make_proof
 from tests.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
+from tests.vectors.acknowledgement_batches import batch_vectors
 from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors
 from tests.vectors.parcels import parcel_vectors
@@ -503,6 +504,7 @@ def make() -> dict[str, str]:
         "check.json": check_vectors(SETTLEMENT, BAR_A),
         "fiscal_mark.json": fiscal_mark_vectors(SETTLEMENT, BAR_A),
         "succession.json": succession_vectors(SETTLEMENT, BAR_A),
+        "ack_batch.json": batch_vectors(SETTLEMENT, BAR_A),
         "parcel.json": parcel_vectors(VENUE, STRANGERS, World().bar_a, World().bar_b),
     }
     return {name: json.dumps(vectors, indent=1) + "\n" for name, vectors in made.items()}

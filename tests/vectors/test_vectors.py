@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import pytest
 
+import mesh.core.acknowledgement_batch
 import mesh.core.certificate
 import mesh.core.chain
 import mesh.core.codec
@@ -26,6 +27,7 @@ import mesh.errors
 import mesh.replication.events
 import mesh.replication.messages
 import mesh.views.wristbands.evidence
+from mesh.core.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import parse_venue_root
 from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch, verify_tip
@@ -55,6 +57,7 @@ FILES: Final = (
     "check.json",
     "fiscal_mark.json",
     "succession.json",
+    "ack_batch.json",
     "parcel.json",
 )
 CHECKER: Final = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
@@ -76,6 +79,7 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
         mesh.core.settlement_signature,
         mesh.courier.parcels,
         mesh.core.succession,
+        mesh.core.acknowledgement_batch,
         mesh.errors,
         mesh.views.wristbands.evidence,
     )
@@ -322,6 +326,21 @@ def test_succession_is_refused(vector):
     root = parse_venue_root(bytes.fromhex(VECTORS["succession.json"]["root"]))
     with refused(vector):
         verify_succession(bytes.fromhex(vector["succession"]), root)
+
+
+@pytest.mark.parametrize("vector", VECTORS["ack_batch.json"]["valid"], ids=lambda vector: vector["name"])
+def test_acknowledgement_batch_matches_its_vector(vector):
+    root = parse_venue_root(bytes.fromhex(VECTORS["ack_batch.json"]["root"]))
+    batch = verify_acknowledgement_batch(bytes.fromhex(vector["batch"]), root).batch
+    assert batch.store_epoch.hex() == vector["epoch"]
+    assert [[log_id.hex(), seq, total] for log_id, seq, total in batch.heads] == vector["heads"]
+
+
+@rejects("ack_batch.json")
+def test_acknowledgement_batch_is_refused(vector):
+    root = parse_venue_root(bytes.fromhex(VECTORS["ack_batch.json"]["root"]))
+    with refused(vector):
+        verify_acknowledgement_batch(bytes.fromhex(vector["batch"]), root)
 
 
 def _unseal(name: str, parcel: str) -> mesh.replication.events.BatchImported:

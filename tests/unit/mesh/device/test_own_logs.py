@@ -4,10 +4,14 @@ import pytest
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.own_logs import EntryDraft, OpenLogs
+from mesh.entries.end import EndBody
+from mesh.entries.fields import KIND
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import LogSigner
+from mesh.views.device_views import DeviceViews
 from tests.factory import Venue
 
 NOW_MS = 1_780_000_000_000
@@ -76,3 +80,24 @@ def test_opening_a_lane_is_idempotent():
     assert batches[Lane.MONEY].last_seq == 0
     logs.committed(batches)
     assert logs.sign([opening], NOW_MS, bytes) == {}
+
+
+def test_acknowledgements_get_a_control_log_of_their_own():
+    kinds = (Kind.RECEIPT, Kind.REVOCATION, Kind.ACK_BATCH, Kind.CHECK_ANSWER)
+    batches = opened().sign([EntryDraft(Lane.CONTROL, kind, b"") for kind in kinds], NOW_MS, bytes).values()
+    geneses = [parse_genesis(batch.entries[0], VENUE.root) for batch in batches]
+    assert [(genesis.lane, is_acknowledgement_log(genesis)) for genesis in geneses] == [
+        (Lane.CONTROL, True),
+        (Lane.CONTROL, False),
+    ]
+    assert [[fields[KIND] for fields in batch.fields[1:]] for batch in batches] == [list(kinds[::2]), list(kinds[1::2])]
+
+
+def test_acknowledgement_during_a_shutdown_is_not_taken_for_a_restart():
+    logs, views = opened(), DeviceViews(VENUE.root)
+    for kind, body in ((Kind.END, EndBody(None, ()).encode()), (Kind.ACK_BATCH, b"")):
+        batches = logs.sign([EntryDraft(Lane.CONTROL, kind, body)], NOW_MS, bytes)
+        logs.committed(batches)
+        (batch,) = batches.values()
+        views.fold(batch, parse_genesis(batch.entries[0], VENUE.root), None)
+    assert [reader.device for reader in views.ends.ended(views.trust.counts)] == [BAR.certificate]

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement_batch import batch_of_one, sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
@@ -263,7 +264,12 @@ def test_entirely_missing_log_is_reported(scenario):
     assert (log.lane, log.entries, log.known_entries, log.missing_sales_minor) == (None, 0, 2, None)
 
 
-def acknowledge(log, sum_minor, *, by=SETTLEMENT, count=None):
+@pytest.fixture(params=[Kind.RECEIPT, Kind.ACK_BATCH])
+def acknowledge(request):
+    return partial(acknowledgement_log, request.param)
+
+
+def acknowledgement_log(kind, log, sum_minor, *, by=SETTLEMENT, count=None):
     """Return a gateway's control log with an acknowledgement of all of `log`."""
     ack = Acknowledgement(
         log_id=log.log_id,
@@ -278,11 +284,14 @@ def acknowledge(log, sum_minor, *, by=SETTLEMENT, count=None):
         certificate=by.certificate.der,
     )
     control = LogWriter(GATEWAY, Lane.CONTROL, number=1)
-    control.append(Kind.RECEIPT, sign_acknowledgement(by.sign, ack))
+    if kind == Kind.RECEIPT:
+        control.append(kind, sign_acknowledgement(by.sign, ack))
+    else:
+        control.append(kind, sign_acknowledgement_batch(by.sign, batch_of_one(ack)))
     return control
 
 
-def test_acknowledgement_gives_the_sum_of_missing_sales(scenario):
+def test_acknowledgement_gives_the_sum_of_missing_sales(scenario, acknowledge):
     for amount in (650, 200, 100):
         scenario.band.sell(scenario.lost, amount)
     (log,) = scenario.recover(acknowledge(scenario.lost, 950), stored=(0, 1)).logs
@@ -293,7 +302,7 @@ def test_acknowledgement_gives_the_sum_of_missing_sales(scenario):
     assert (forked.missing, forked.missing_sales_minor) == (2, None)
 
 
-def test_untrusted_acknowledgement_is_ignored(scenario):
+def test_untrusted_acknowledgement_is_ignored(scenario, acknowledge):
     for amount in (650, 200):
         scenario.band.sell(scenario.lost, amount)
     (log,) = scenario.recover(acknowledge(scenario.lost, 850, by=OTHER), stored=(0, 1)).logs
