@@ -14,9 +14,11 @@ hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`
 from __future__ import annotations
 
 import hashlib
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import asdict, dataclass
+from dataclasses import fields as dataclass_fields
 from enum import IntEnum
 from functools import lru_cache
+from operator import attrgetter
 from typing import Final, TypeGuard
 
 from mesh.core.certificate import DeviceCertificate
@@ -85,6 +87,10 @@ class OrderLine:
     net_minor: int | None
 
 
+_line_values: Final = attrgetter(*(field.name for field in dataclass_fields(OrderLine)))
+"""Like `dataclasses.astuple`, without its slow deep copy: a tap waits for this."""
+
+
 @dataclass(frozen=True, slots=True)
 class Order:
     catalogue: bytes
@@ -97,7 +103,7 @@ class Order:
     lines: tuple[OrderLine, ...]
 
     def as_value(self) -> Value:
-        lines: list[Value] = [list(astuple(line)) for line in self.lines]
+        lines: list[Value] = [list(_line_values(line)) for line in self.lines]
         return [self.catalogue, self.cashier, self.place, self.begun_ms, lines]
 
 
@@ -122,7 +128,7 @@ class SaleBody:
     reason: int = 0
 
     def encode(self) -> bytes:
-        tenders: list[Value] = [list(astuple(tender)) for tender in self.tenders]
+        tenders: list[Value] = [[tender.kind, tender.amount_minor, tender.reference] for tender in self.tenders]
         order = self.order.as_value()
         return encode([SALE_VERSION, self.number, self.nonce, order, tenders, self.about, self.reason])
 
