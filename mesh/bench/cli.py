@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import click
 
 from mesh.bench.disk import BenchDisk
+from mesh.bench.festival.layout import REFERENCE_READERS, REFERENCE_SALES, FestivalSize
+from mesh.bench.festival.table import Row, format_table
 from mesh.bench.sync import measure_sync
 from mesh.bench.workload import WorkloadSize
-from mesh.commands.output import echo
+from mesh.commands.output import echo, exit_on_error
 from reader.chips.timing import Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
@@ -74,10 +77,20 @@ def sync(
     help="Entries to replicate during the taps.",
 )
 @click.option("--give-way/--no-give-way", "gives_way", default=True, help="Pause replication during taps [yes].")
+@click.option("--frequent-checkpoints", is_flag=True, help="Write checkpoints back to back, so that taps overlap them.")
 @click.option("--seed", default=1, show_default=True, help="Random seed for the workload and tap timing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def tap(
-    *, taps: int, chip: str, disk: str, held: int, arriving: int, seed: int, gives_way: bool, as_json: bool
+def tap(  # noqa: PLR0913 - one parameter per option
+    *,
+    taps: int,
+    chip: str,
+    disk: str,
+    held: int,
+    arriving: int,
+    seed: int,
+    gives_way: bool,
+    frequent_checkpoints: bool,
+    as_json: bool,
 ) -> None:
     """Measure tap latency while the reader catches up with a peer.
 
@@ -87,7 +100,7 @@ def tap(
     # Imported lazily: only this command needs the reader package and nfcpy.
     from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
 
-    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip))
+    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip), frequent_checkpoints)
     result = measure_tap(workload, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
@@ -116,6 +129,49 @@ def settle(entries: int, *, as_json: bool) -> None:
         echo(f"{result['verified_entries_per_s']:,} entries/s until all signatures are checked too")
 
 
+@bench.command()
+@click.option(
+    "--sales",
+    default=REFERENCE_SALES,
+    show_default=True,
+    type=click.IntRange(1_000, 10 * REFERENCE_SALES),
+    help="Sales at full size.",
+)
+@click.option(
+    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
+)
+@click.option(
+    "--keep",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Keep the generated stores in this directory, and reuse those that are already there.",
+)
+@click.option(
+    "--row",
+    "rows",
+    type=click.Choice([row.value for row in Row]),
+    multiple=True,
+    help="Run only this measurement; repeatable [default: all].",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...], *, as_json: bool) -> None:
+    """Measure the real programs on a whole festival's logs, at a tenth of its size and at full size.
+
+    Covers restarts, a spare reader, phones, storage, replication and taps. The default size needs about a quarter of an
+    hour and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
+    """
+    # Imported lazily: only this command needs both the reader and the gateway.
+    from mesh.bench.festival.run import measure_festival  # noqa: PLC0415
+
+    with exit_on_error():
+        result = measure_festival(FestivalSize(sales, readers), set(map(Row, rows or Row)), keep, _report_progress)
+    for line in [json.dumps(result)] if as_json else format_table(result["sizes"]):
+        click.echo(line)
+
+
+def _report_progress(text: str) -> None:
+    click.echo(text, err=True)
+
+
 def _quiet(text: str) -> None:
     """Discard progress messages in JSON mode."""
 
@@ -127,6 +183,9 @@ def _show_tap(result: dict[str, Any]) -> None:
         echo(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
     echo(f"{share:.1%} of {result['taps']:,} taps overlapped with replication, which ran at {rate:,} entries/s")
+    if during := result["own_during_checkpoint_ms"]:
+        count = result["taps_during_checkpoint"]
+        echo(f"{count:,} taps overlapped with a checkpoint: own p50 {during['p50']:.2f}, p99.9 {during['p99_9']:.2f}")
     echo(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
 
 

@@ -75,6 +75,7 @@ class SyncBenchmark:
         finally:
             serving.stdin.close()
             serving.wait()
+            serving.stdout.close()
         expected = {"entries": self._size.entries, "cards": self._size.cards, "conflicts": self._size.clones}
         actual = {key: received[key] for key in expected}
         if actual != expected:

@@ -25,7 +25,9 @@ from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
+from mesh.shell.devices.checkpoints import BULK_FACTOR
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from reader.card import card_id
 from reader.chips.image import blank_image
@@ -37,6 +39,8 @@ CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
 DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
 """Number of reader logs. Half are stored beforehand and half are replicated."""
+_FREQUENT_CHECKPOINT_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries // BULK_FACTOR
+"""With this setting, checkpoints are as frequent during replication as they normally are without it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +55,8 @@ class TapWorkload:
     """True to pause replication during taps, as in production."""
     seed: int = 1
     chip: Chip = Chip.ISO_DEP
+    frequent_checkpoints: bool = False
+    """True to write checkpoints back to back. Normally they are rare during replication."""
 
 
 def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
@@ -110,7 +116,10 @@ def _run_readers(
             shutil.copy(venue.directory / "before" / name, bar / name)
         unused = [[wristband.serial.hex(), wristband.sealed.hex()] for wristband in wristbands[done : workload.taps]]
         flash, seed = workload.disk is BenchDisk.FLASH, workload.seed + readers
-        job = ReaderJob(str(bar), port, workload.arriving, unused, seed, flash, workload.gives_way, workload.chip.value)
+        interval = _FREQUENT_CHECKPOINT_ENTRIES if workload.frequent_checkpoints else SYSTEM_RUNTIME.checkpoint_entries
+        job = ReaderJob(
+            str(bar), port, workload.arriving, unused, seed, flash, workload.gives_way, workload.chip.value, interval
+        )
         measurement = _run_reader(job, bar / "job.json")
         shutil.rmtree(bar)
         done, readers = done + len(measurement["taps"]), readers + 1
@@ -131,11 +140,14 @@ def _run_reader(job: ReaderJob, file: Path) -> dict[str, Any]:
 def _summarise(workload: TapWorkload, readers: list[dict[str, Any]]) -> dict[str, Any]:
     taps = [tap for reader in readers for tap in reader["taps"]]
     first_taps = [reader["taps"][0] for reader in readers]
-    names = [name for name in taps[0] if name not in {"overlaps", "own", "total"}]
+    names = [name for name in taps[0] if name not in {"overlaps", "in_checkpoint", "own", "total"}]
+    in_checkpoint = [tap for tap in taps if tap["in_checkpoint"]]
     flash = f"flash: sync p50 {SYNC_MS_P50} ms, p99.9 {SYNC_MS_P99_9} ms"
     return {
         "own_ms": quantiles_ms(taps, "own"),
         "total_ms": quantiles_ms(taps, "total"),
+        "own_during_checkpoint_ms": quantiles_ms(in_checkpoint, "own") if in_checkpoint else None,
+        "taps_during_checkpoint": len(in_checkpoint),
         "stages": {name: quantiles_ms(taps, name) for name in names},
         "overlap_share": round(sum(tap["overlaps"] for tap in taps) / len(taps), 4),
         "first_tap_own_ms": quantiles_ms(first_taps, "own"),

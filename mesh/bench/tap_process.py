@@ -83,6 +83,8 @@ class ReaderJob:
     """True to pause replication during taps, as in production."""
     chip: str
     """The value of a :class:`Chip`."""
+    checkpoint_entries: int
+    """See :attr:`Runtime.checkpoint_entries`."""
 
 
 class ThreadTracker:
@@ -222,7 +224,9 @@ class SyncProgress:
 async def sell(job: ReaderJob) -> None:
     """Join the mesh, sell until replication completes, and print the timings."""
     threads = ThreadTracker()
-    surroundings = Runtime(vfs=FLASH_VFS if job.flash else None, in_thread=threads)
+    surroundings = Runtime(
+        vfs=FLASH_VFS if job.flash else None, in_thread=threads, checkpoint_entries=job.checkpoint_entries
+    )
     async with open_device(Path(job.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
         hardware, pauses = BenchHardware(threads), GcPauseTimer()
         recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
@@ -258,11 +262,13 @@ async def _run_taps(
         order = PricedOrder(bytes(32), tuple((product, 1) for product in rng.sample(PRODUCTS, PRODUCTS_PER_ORDER)))
         await orders.send(NewOrder(Operation.SALE, order.total_minor, products=order))
         await hardware.wait_for_screen(Amber)
+        checkpoints_before = sync.device.checkpoints.written
         hardware.present_wristband(issued_image(bytes.fromhex(serial), Chip(job.chip), bytes.fromhex(sealed)))
         await hardware.wait_for_screen(Green)
         hardware.remove_wristband()
         (times,) = recorder.take()
-        taps.append({"overlaps": sync.is_running(), **_tap_timings(times, hardware)})
+        in_checkpoint = sync.device.checkpoints.begun > checkpoints_before
+        taps.append({"overlaps": sync.is_running(), "in_checkpoint": in_checkpoint, **_tap_timings(times, hardware)})
         if not sync.is_running():
             break
     return {"taps": taps, "seconds": time.monotonic() - began, "taken_in": sync.received - before}

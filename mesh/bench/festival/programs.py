@@ -1,0 +1,164 @@
+"""Starts a festival's real programs on loopback, taps wristbands on its readers, and reads their resource usage."""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory
+from mesh.demo.event import LOOPBACK, free_udp_ports
+from mesh.demo.processes import ChildProcess, LineMatcher, OutputLine, ProcessGroup, command_line, event
+from mesh.errors import LocalError
+from reader.chips.emulator import NO_WAITING, Emulator
+
+TIMEOUT_S: Final = 1800.0
+"""Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
+ANY_PORT: Final = f"{LOOPBACK}:0"
+_ORDER: Final = "sale 1.00"
+
+
+class InvalidMeasurement(LocalError):
+    """A program failed or behaved wrongly, so its figures mean nothing."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"the measurement is invalid: {reason}")
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """A process's totals since its start. `peak_mb` is its largest resident size."""
+
+    cpu_s: float
+    wall_s: float
+    peak_mb: int
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    child: ChildProcess
+    started_at: float
+
+    def usage(self) -> Usage:
+        proc = Path("/proc", str(self.child.process.pid))
+        ticks = sum(map(int, (proc / "stat").read_text().rpartition(")")[2].split()[11:15]))
+        status = dict(line.split(":", 1) for line in (proc / "status").read_text().splitlines())
+        peak_mb = round(int(status["VmHWM"].split()[0]) * 1024 / 1e6)
+        return Usage(ticks / os.sysconf("SC_CLK_TCK"), round(trio.current_time() - self.started_at, 2), peak_mb)
+
+    async def until(self, matches: LineMatcher, description: str, *, since: int = 0) -> dict[str, Any]:
+        """Wait for the first matching event at or after the output line `since`."""
+        line = await self.child.wait_for(TIMEOUT_S, matches, since=since)
+        if line is None:
+            errors = self.child.errors.decode("utf-8", "replace").strip()
+            raise InvalidMeasurement(f"{self.child.name} never reported {description}. {errors}".strip())
+        return line.fields
+
+    async def first(self, name: str) -> dict[str, Any]:
+        return await self.until(event(name), f"'{name}'")
+
+    def latest(self, name: str) -> dict[str, Any] | None:
+        return next((line.fields for line in reversed(self.child.output) if line.event == name), None)
+
+    async def quit(self) -> None:
+        await self.child.send_line("quit")
+        if await self.child.process.wait() != 0:
+            raise InvalidMeasurement(f"{self.child.name} failed to stop: {self.child.errors.decode(errors='replace')}")
+
+
+@dataclass(frozen=True, slots=True)
+class Reader(Program):
+    nfc_port: int
+
+    async def tap(self, image: Path) -> str | None:
+        """Charge a wristband. Return the reason for which it was declined, or None if it paid."""
+        emulator = Emulator(image, self.nfc_port, NO_WAITING)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.to_thread.run_sync, emulator.run)
+            try:
+                outcome = await self.until(_is_outcome, "a tap's outcome", since=await self.child.send_line(_ORDER))
+            finally:
+                emulator.stop()
+        if outcome["event"] == "green":
+            return None
+        await self.child.send_line("cancel")
+        return str(outcome["reason"])
+
+    async def require_sale(self, image: Path) -> None:
+        if (reason := await self.tap(image)) is not None:
+            raise InvalidMeasurement(f"{self.child.name} declined the valid wristband {image.name} as '{reason}'")
+
+    async def require_decline(self, image: Path, reason: str) -> None:
+        if (actual := await self.tap(image)) != reason:
+            outcome = "accepted" if actual is None else f"declined as '{actual}'"
+            raise InvalidMeasurement(f"{image.name} was {outcome} by {self.child.name}, not declined as '{reason}'")
+
+
+def _is_outcome(line: OutputLine) -> bool:
+    return line.event in {"green", "red"}
+
+
+@dataclass(frozen=True, slots=True)
+class Programs:
+    """Starts programs on the devices of one directory. Each method returns without waiting for READY."""
+
+    directory: FestivalDirectory
+    group: ProcessGroup
+
+    async def reader(self, name: DeviceName, *options: str) -> Reader:
+        (port,) = free_udp_ports(1)
+        program = await self._device(name, "reader", "--device", f"udp:{LOOPBACK}:{port}", *options)
+        return Reader(program.child, program.started_at, port)
+
+    async def node(self, name: DeviceName) -> Program:
+        """Open a device without a network, and without the duties of its role."""
+        return await self._device(name, "node", "--no-network")
+
+    async def gateway(self, settlement: Program, *options: str) -> Program:
+        upstream = (await settlement.first("ready"))["address"]
+        return await self._device(DeviceName.GATEWAY, "gateway", "--upstream", upstream, *options)
+
+    async def settlement(self) -> Program:
+        return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT)
+
+    async def _device(self, name: DeviceName, command: str, *options: str) -> Program:
+        local = ("--interface", LOOPBACK, "--no-mdns", "--until-eof")
+        return await self._start(name, command, *local, *options)
+
+    async def _start(self, name: DeviceName, command: str, *options: str) -> Program:
+        started_at, path = trio.current_time(), str(self.directory.device(name))
+        return Program(await self.group.start(name, command, "run", "--dir", path, "--json", *options), started_at)
+
+
+@asynccontextmanager
+async def open_programs(directory: FestivalDirectory) -> AsyncIterator[Programs]:
+    """Stop every program at the end of the block."""
+    async with trio.open_nursery() as nursery:
+        group = ProcessGroup(nursery, lambda child, line: None)
+        try:
+            yield Programs(directory, group)
+        finally:
+            await group.stop_all()
+
+
+async def peer_option(program: Program) -> str:
+    return f"--peer={LOOPBACK}:{(await program.first('ready'))['port']}"
+
+
+def run_command(*arguments: str) -> tuple[float, subprocess.CompletedProcess[str]]:
+    """Run a tapmesh command, and return its CPU seconds and its result. No other child may exit meanwhile."""
+    before = _children_cpu_s()
+    result = subprocess.run(command_line(*arguments), capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
+    return round(_children_cpu_s() - before, 2), result
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

@@ -1,0 +1,141 @@
+"""Runs the selected measurements on a festival at a tenth of its size, and at full size."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, assert_never
+
+import trio
+
+from mesh.bench.festival import startup
+from mesh.bench.festival.generator import generate_festival
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.phone import measure_phone
+from mesh.bench.festival.spare import measure_spare
+from mesh.bench.festival.table import Figures, Row
+from mesh.bench.machine import describe_machine
+from mesh.bench.sync import measure_sync
+from mesh.bench.tap import TapWorkload, measure_tap
+from mesh.bench.workload import WorkloadSize
+from mesh.errors import LocalError
+
+Report = Callable[[str], None]
+
+
+def measure_festival(size: FestivalSize, rows: Collection[Row], keep: Path | None, report: Report) -> dict[str, Any]:
+    """Run the benchmark and return its JSON result. Stores are generated under `keep`, unless they are there."""
+    if not Path("/proc/self/stat").exists():
+        raise LocalError("this benchmark needs Linux, because it reads CPU time and memory from /proc")
+    with ExitStack() as stack:
+        parent = keep or Path(stack.enter_context(TemporaryDirectory(prefix="tapmesh-bench-")))
+        sizes = (replace(size, sales=size.sales // 10), size)
+        columns = [FestivalBenchmark(parent, each, report).measure(rows) for each in sizes]
+    return {"sizes": columns, "machine": describe_machine()}
+
+
+def prepare_festival(parent: Path, size: FestivalSize, report: Report) -> FestivalDirectory:
+    """Return the festival of this size under `parent`, generating it if it is absent."""
+    directory = FestivalDirectory.under(parent, size)
+    if not directory.path.exists():
+        report(f"generating {directory.path}")
+        try:
+            generate_festival(directory, size, report)
+        except BaseException:
+            shutil.rmtree(directory.path, ignore_errors=True)
+            raise
+    directory.read_manifest()
+    return directory
+
+
+class FestivalBenchmark:
+    """The measurements at one size. They change nothing in the generated stores but their checkpoints."""
+
+    def __init__(self, parent: Path, size: FestivalSize, report: Report) -> None:
+        self._parent, self._size = parent, size
+        self._report: Report = lambda text: report(f"{size.sales:,} sales: {text}")
+
+    def measure(self, rows: Collection[Row]) -> dict[str, Any]:
+        results = {}
+        for row in Row:
+            if row in rows:
+                self._report(f"measuring {row}")
+                results[row.value] = self._measure_row(row)
+        return {"sales": self._size.sales, "readers": self._size.readers, "rows": results}
+
+    def _measure_row(self, row: Row) -> Figures:
+        match row:
+            case Row.FIRST_START:
+                return trio.run(startup.measure_first_start, self._stores())
+            case Row.RESTART:
+                with self._copy(DeviceName.BAR) as copy:
+                    return trio.run(startup.measure_restart, copy)
+            case Row.GATEWAY:
+                with self._copy(DeviceName.GATEWAY, DeviceName.SETTLEMENT) as copy:
+                    return trio.run(startup.measure_gateway_start, copy)
+            case Row.SPARE:
+                with self._copy(DeviceName.BAR, DeviceName.SPARE) as copy:
+                    return trio.run(measure_spare, copy)
+            case Row.PHONE:
+                with self._copy(DeviceName.BAR) as copy:
+                    return trio.run(measure_phone, copy)
+            case Row.STORAGE:
+                return _measure_storage(self._stores())
+            case Row.STOPPED:
+                with self._copy(DeviceName.BAR) as copy:
+                    return startup.measure_inspection(copy)
+            case Row.SYNC:
+                return _measure_sync(self._size, self._report)
+            case Row.TAP:
+                return _measure_tap(self._size, self._report)
+            case _:
+                assert_never(row)
+
+    def _stores(self) -> FestivalDirectory:
+        return prepare_festival(self._parent, self._size, self._report)
+
+    @contextmanager
+    def _copy(self, measured: DeviceName, *others: DeviceName) -> Iterator[FestivalDirectory]:
+        stores = self._stores()
+        trio.run(startup.ensure_checkpoint, stores, measured)
+        with TemporaryDirectory(prefix="copy-", dir=self._parent) as scratch:
+            yield stores.copy_to(Path(scratch), measured, *others)
+
+
+def _measure_storage(directory: FestivalDirectory) -> Figures:
+    trio.run(startup.ensure_checkpoint, directory, DeviceName.BAR)
+    manifest = directory.read_manifest()
+    files = [file for file in directory.device(DeviceName.BAR).rglob("*") if file.is_file()]
+    return {
+        "acknowledgements_mb": round(manifest.acknowledgement_bytes / 1e6, 2),
+        "reader_mb": round(sum(file.stat().st_size for file in files) / 1e6, 1),
+        "entries": manifest.entries,
+        "entry_bytes": manifest.entry_bytes,
+    }
+
+
+def _measure_sync(size: FestivalSize, report: Report) -> Figures:
+    """Run `bench sync`, with its default workload at the reference size."""
+    entries = max(1000, size.sales // 2)
+    result = measure_sync(WorkloadSize(entries, 50, entries * 2 // 5, clones=100), rounds=3, seed=1, report=report)
+    return {key: result[key] for key in ("share_of_limit", "entries_per_s", "entries")}
+
+
+def _measure_tap(size: FestivalSize, report: Report) -> Figures:
+    """Run `bench tap`, with 5,000 taps at the reference size: as configured, then with frequent checkpoints."""
+    workload = TapWorkload(max(20, size.sales // 80), max(1000, size.sales // 20), max(5000, size.sales // 4))
+    result = measure_tap(workload, report)
+    stressed = measure_tap(replace(workload, frequent_checkpoints=True), report)
+    during = stressed["own_during_checkpoint_ms"] or {}
+    return {
+        "taps": result["taps"],
+        "p50_ms": result["own_ms"]["p50"],
+        "p99_9_ms": result["own_ms"]["p99_9"],
+        "checkpoint_taps": stressed["taps_during_checkpoint"],
+        "checkpoint_p50_ms": during.get("p50"),
+        "checkpoint_p99_9_ms": during.get("p99_9"),
+    }

@@ -1,0 +1,78 @@
+"""The benchmark's table: its lines, their targets, and its text form."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import Any, Final, NamedTuple, TypeAlias
+
+Figures: TypeAlias = dict[str, Any]
+
+
+class Row(StrEnum):
+    """A measurement that can be selected. Each fills one or more lines of the table."""
+
+    FIRST_START = "first-start"
+    RESTART = "restart"
+    GATEWAY = "gateway"
+    SPARE = "spare"
+    PHONE = "phone"
+    STORAGE = "storage"
+    STOPPED = "stopped"
+    SYNC = "sync"
+    TAP = "tap"
+
+
+class Line(NamedTuple):
+    """`template` formats the row's figures. `target` applies at the reference size."""
+
+    row: Row
+    label: str
+    template: str
+    target: str = ""
+
+
+LINES: Final = (
+    Line(Row.FIRST_START, "reader: first start, no checkpoint", "{cpu_s:.1f} CPU s, {peak_mb} MB"),
+    Line(Row.RESTART, "reader: kill -9 until it sells", "{cpu_s:.1f} CPU s, {peak_mb} MB", "3 CPU s, 150 MB"),
+    Line(Row.GATEWAY, "gateway: start until it forwards", "{cpu_s:.1f} CPU s, {peak_mb} MB", "3 CPU s"),
+    Line(Row.SPARE, "spare: until it has every entry", "{cpu_s:.1f} CPU s, {peak_mb} MB", "40 CPU s"),
+    Line(Row.SPARE, "  until all signatures are verified", "{verified_cpu_s:.1f} CPU s"),
+    Line(Row.SPARE, "  cost to its peer", "{peer_cpu_s:.1f} CPU s"),
+    Line(Row.SPARE, "  declines known double spends after", "{double_spend_declined_cpu_s:.1f} CPU s", "first"),
+    Line(Row.SPARE, "  says that it is behind", "{says_behind}", "yes"),
+    Line(Row.SPARE, "  stale copies accepted meanwhile", "{stale_accepted} of {stale_presented}"),
+    Line(Row.PHONE, "phone: first answer", "{answer_cpu_s:.1f} CPU s, {answer_wall_s:.1f} s", "1 s"),
+    Line(Row.PHONE, "  offered to an empty phone", "{offered_mb:.1f} MB", "20 MB"),
+    Line(Row.PHONE, "  urgent data is on it after", "{urgent_wall_s:.1f} s, {urgent_mb:.1f} MB", "10 s"),
+    Line(Row.STORAGE, "acknowledgements on a reader", "{acknowledgements_mb:.1f} MB", "30 MB"),
+    Line(Row.STORAGE, "  all its files", "{reader_mb:.0f} MB"),
+    Line(Row.STOPPED, "doctor of a stopped device", "{doctor_cpu_s:.1f} CPU s", "3 CPU s"),
+    Line(Row.STOPPED, "status of a stopped device", "{status_cpu_s:.1f} CPU s", "3 CPU s"),
+    Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.51 or more"),
+    Line(Row.TAP, "our share of a tap, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "2.5 / 13 ms"),
+    Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "2.5 / 13 ms"),
+)
+
+
+def format_table(columns: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield a Markdown table with a column for each size's `sales` and `rows`."""
+    cells = [["", *(f"{column['sales']:,} sales" for column in columns), "target"]]
+    cells += [
+        [line.label, *(_cell(line, column["rows"][line.row]) for column in columns), line.target]
+        for line in LINES
+        if line.row in columns[0]["rows"]
+    ]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    cells.insert(1, ["-" * width for width in widths])
+    for row in cells:
+        yield "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |"
+
+
+def _cell(line: Line, figures: Figures) -> str:
+    words = {key: ("no", "yes")[value] for key, value in figures.items() if isinstance(value, bool)}
+    known = {key: value for key, value in figures.items() if value is not None}
+    try:
+        return line.template.format_map(known | words)
+    except KeyError:
+        return "not observed"

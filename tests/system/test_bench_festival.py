@@ -1,0 +1,66 @@
+"""`tapmesh bench festival` generates valid stores, and measures the real programs on them."""
+
+import json
+
+import pytest
+
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.run import FestivalBenchmark, prepare_festival
+from mesh.bench.festival.stores import append_tail
+from mesh.bench.festival.table import LINES, Row, format_table
+from tests.programs import run, run_ok, unwrap
+from tests.system.commands import LOG, SETTLEMENT, TAPMESH
+from tests.system.deployment import ledger_report
+
+SIZE = FestivalSize(sales=1500, readers=10)
+
+
+def ignore(text):
+    pass
+
+
+@pytest.mark.full
+def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
+    result = FestivalBenchmark(tmp_path, SIZE, ignore).measure(set(Row))
+
+    table = list(format_table([json.loads(json.dumps(result))]))
+    assert len(table) == 2 + len(LINES)
+    rows, stores = result["rows"], FestivalDirectory.under(tmp_path, SIZE)
+    manifest = stores.read_manifest()
+    assert {"ABORT", "ACK_BATCH", "DOUBLE_SPEND", "LATENCY", "SALE", "TAP"} <= manifest.entries.keys()
+    assert rows["gateway"]["entries_forwarded"] >= manifest.tail_entries
+    assert rows["spare"]["says_behind"]
+    assert rows["spare"]["double_spend_declined_cpu_s"] is not None
+    assert 0 < rows["phone"]["urgent_mb"] <= rows["phone"]["offered_mb"]
+    assert list(tmp_path.iterdir()) == [stores.path]
+
+    append_tail(stores.tail, stores.device(DeviceName.BAR))
+    run_ok(LOG, "verify", stores.device(DeviceName.BAR))
+    run_ok(SETTLEMENT, "verify", "--dir", stores.device(DeviceName.SETTLEMENT))
+    ledger = ledger_report(stores.device(DeviceName.SETTLEMENT))
+    assert (len(ledger["conflicts"]), ledger["missing"], ledger["vouchers_used_twice"]) == (40, [], [])
+
+
+@pytest.mark.full
+def test_command_reuses_kept_stores_and_refuses_incomplete_ones(tmp_path):
+    size = FestivalSize(sales=1000, readers=5)
+    kept = prepare_festival(tmp_path, size, ignore)
+    command = ("bench", "festival", "--sales=1000", "--readers=5", "--keep", tmp_path, "--row=storage", "--json")
+
+    result = run(TAPMESH, *command)
+    tenth, full = json.loads(result.stdout)["sizes"]
+    assert (tenth["sales"], full["sales"], list(full["rows"])) == (100, 1000, ["storage"])
+    assert f"generating {kept.path}" not in result.stderr
+    assert "generating" in result.stderr
+
+    (kept.path / "manifest.json").unlink()
+    result = run(TAPMESH, *command)
+    assert result.returncode != 0
+    assert f"{kept.path} is not a complete festival" in unwrap(result.stderr)
+
+
+def test_figure_that_was_not_observed_is_not_shown_as_a_number():
+    figures = {"p50_ms": 1.52, "p99_9_ms": 9.0, "checkpoint_p50_ms": None, "checkpoint_p99_9_ms": None}
+    _, _, overall, during_checkpoint = format_table([{"sales": 40_000, "rows": {"tap": figures}}])
+    assert "1.5 / 9.0 ms" in overall
+    assert "not observed" in during_checkpoint
