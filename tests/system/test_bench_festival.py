@@ -34,8 +34,9 @@ def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
     assert 0 < rows["phone"]["urgent_mb"] <= rows["phone"]["offered_mb"]
     assert list(tmp_path.iterdir()) == [stores.path]
 
-    append_tail(stores.tail, stores.device(DeviceName.BAR))
-    run_ok(LOG, "verify", stores.device(DeviceName.BAR))
+    bar = stores.device(DeviceName.BAR)
+    append_tail(stores.tail, bar)
+    run_ok(LOG, "verify", bar, "--root", bar / "root.pem")
     run_ok(SETTLEMENT, "verify", "--dir", stores.device(DeviceName.SETTLEMENT))
     ledger = ledger_report(stores.device(DeviceName.SETTLEMENT))
     assert (len(ledger["conflicts"]), ledger["missing"], ledger["vouchers_used_twice"]) == (40, [], [])
