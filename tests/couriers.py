@@ -1,6 +1,7 @@
 """A real office, devices that serve the phone page, and a phone that speaks the protocol of docs/spec/bundle.md."""
 
 import json
+import os
 import shutil
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from types import SimpleNamespace
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier.load import LOAD_BYTES_MAX
 from mesh.courier.server import PhoneServer
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
@@ -63,7 +65,8 @@ class Office:
 
     @asynccontextmanager
     async def running(self, name):
-        async with open_device(self.path(name)) as device, trio.open_nursery() as nursery:
+        """Run a device in a zone of its own."""
+        async with open_device(self.path(name), zone=name) as device, trio.open_nursery() as nursery:
             phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None))
             (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
             await nursery.start(trio.serve_listeners, phones.handle_connection, [listener])
@@ -94,21 +97,25 @@ class Place:
         return log is not None and (log.height or 0) >= sale[1]
 
 
-class Phone:
+class ReleasedPhone:
     """Behaves like the released page: it knows nothing of keys, and repeats while the device's state changes."""
 
     def __init__(self, reorder=lambda names: None):
-        self.parcels, self.offers, self.refused = {}, {}, {}
+        self.parcels, self.offers, self.refused, self.downloaded = {}, {}, {}, []
         self._reorder = reorder
 
     async def visit(self, *places):
+        """Visit each place. `downloaded` then lists the offers that the phone took at the last one."""
         for place in places:
-            state = None
-            while state != (state := (await place.here())["state"]):
-                await self.exchange(place)
+            state, self.downloaded, plan = None, [], {}
+            while state != (state := (await place.here())["state"]) or self._has_more(plan):
+                plan = await self.exchange(place)
 
-    async def exchange(self, place):
-        body = json.dumps({"phone": "00" * 8, "names": list(self.parcels)}).encode()
+    def _has_more(self, plan):
+        return False
+
+    async def exchange(self, place, **fields):
+        body = json.dumps({"phone": "00" * 8, "names": list(self.parcels), **fields}).encode()
         plan, self.refused = json.loads((await place.request("POST", "/carry", body))[1]), {}
         self._reorder(plan["want"])
         for name in plan["want"]:
@@ -119,8 +126,34 @@ class Phone:
             status, parcel = await place.request("GET", f"/parcel/{offer['name']}")
             if status == 200:
                 self.parcels[offer["name"]], self.offers[offer["name"]] = parcel, offer
+                self.downloaded.append(offer)
         for name in plan["drop"]:
             del self.parcels[name]
+        return plan
 
     def names_of(self, log_id):
         return [name for name in self.parcels if name.startswith(log_id.hex())]
+
+
+class Phone(ReleasedPhone):
+    """Also carries the summary of each device, and may ask for a smaller budget."""
+
+    def __init__(self, reorder=lambda names: None, budget=LOAD_BYTES_MAX):
+        super().__init__(reorder)
+        self.budget, self.summaries = budget, {}
+
+    def _has_more(self, plan):
+        return plan.get("more", False)
+
+    async def exchange(self, place):
+        here = await place.here()
+        self.summaries.pop(here["place"], None)
+        listed = [{"id": summary.id, "zone": summary.zone} for summary in reversed(self.summaries.values())]
+        plan = await super().exchange(place, summaries=listed, budget=self.budget)
+        for summary in self.summaries.values():
+            if summary.id in plan.get("want_summaries", ()):
+                await place.request("POST", f"/summary/{summary.id}", summary.text)
+        status, text = await place.request("GET", "/summary")
+        if status == 200:
+            self.summaries[here["place"]] = SimpleNamespace(id=os.urandom(16).hex(), zone=here["zone"], text=text)
+        return plan

@@ -1,21 +1,27 @@
-"""Connect the chunk index to the storage of a running device."""
+"""Run the decisions of :mod:`mesh.courier.exchange` against the stores of a running device, without delaying taps."""
 
 from __future__ import annotations
 
-from functools import partial
+import time
+from collections.abc import Callable
+from contextlib import closing
+from itertools import islice
+from typing import Final, TypeVar
 
 import trio
 
-from mesh.core.chain import Genesis
-from mesh.core.entry import entry_id, verify_signature
-from mesh.core.kinds import Lane
-from mesh.courier.chunk_index import ChunkedChain, ChunkIndex
-from mesh.courier.exchange import has_seq_range
-from mesh.courier.parcels import TIP_BYTES, ChunkName
-from mesh.errors import PeerError
-from mesh.replication.frontier import Segment
+from mesh.courier.chunk_index import ChunkIndex, Stores
+from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, plan_visit, read_servable
+from mesh.courier.parcels import ChunkName
+from mesh.courier.snapshot import LogSnapshot, Snapshot, snapshot_log, snapshot_logs
+from mesh.courier.summaries import Frontiers
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import BatchStore
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+
+_Result = TypeVar("_Result")
+_LOGS_PER_STEP: Final = 32
+_STEP_S: Final = 0.002
+"""A plan looks for a tap to wait for after this much work."""
 
 
 class ChunkSource:
@@ -24,57 +30,66 @@ class ChunkSource:
     def __init__(self, device: Device) -> None:
         self._device = device
         self.index = ChunkIndex()
-        self._index_lock = trio.Lock()
+        self._one_plan = trio.CapacityLimiter(1)
 
-    async def update_index(self) -> None:
-        """Index the entries stored since the last call and verify their acknowledgements, pausing for taps."""
-        async with self._index_lock:
-            for log in list(self._device.node.frontier.logs.values()):
-                for chain, path in self.index.unindexed_segments(log):
-                    await self._device.precedence.yield_to_tap()
-                    await self._device.read_store(log.log_id, partial(_extend_from_store, chain, path))
-                with self._device.views.changing:
-                    self._device.views.receipts.verify(log.log_id)
+    async def snapshot(self) -> Snapshot:
+        """Return a snapshot of all logs. Its entries are committed to the stores."""
+        logs: dict[bytes, LogSnapshot] = {}
+        items = snapshot_logs(self._device.node, self._device.views)
+        while step := list(islice(items, _LOGS_PER_STEP)):
+            logs.update(step)
+            await trio.lowlevel.checkpoint()
+            await self._device.precedence.yield_to_tap()
+        await self._device.replica.flushed()
+        return logs
 
-    def lane(self, name: ChunkName) -> Lane | None:
-        """Return the lane of the chunk's log, or None if the log is unknown."""
-        log = self._device.node.frontier.logs.get(name.log_id)
-        return None if log is None else log.genesis.lane
+    async def summary(self) -> bytes:
+        logs = await self.snapshot()
+        return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(), limiter=self._one_plan)
 
-    def author_name(self, log_id: bytes) -> str:
-        return self._device.node.frontier.logs[log_id].genesis.certificate.name
-
-    def is_settled(self, name: ChunkName) -> bool:
-        """Return True if the settlement service has acknowledged the whole chunk."""
-        return self._device.views.receipts.covers(name.log_id, name.last_seq)
+    async def plan(self, state: DeviceState, phone: Inventory) -> VisitPlan:
+        return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores))
 
     async def is_stored(self, name: ChunkName) -> bool:
-        """Return True if the device already has the chunk, as identified by the id of its last entry."""
-        if not self.index.is_known(name) and has_seq_range(self._device.node.frontier, name):
-            entries = await self._device.read_entry(name.log_id, name.last_seq)
-            if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in entries):
-                self.index.mark_received(name)
-        return self.index.is_known(name)
+        """Return True if the device needs no upload of the chunk."""
+        if self.index.was_received(name):
+            return True
+        log = self._log(name)
+        return log is not None and await self._read(name, lambda stores: self.index.is_stored(stores, log.state, name))
 
-    async def read(self, name: ChunkName) -> tuple[Genesis, list[bytes]] | None:
-        """Return the log's genesis and the chunk's encoded entries, or None if the chunk cannot be served."""
-        log = self._device.node.frontier.logs.get(name.log_id)
+    async def read(self, name: ChunkName) -> tuple[LogSnapshot, list[bytes]] | None:
+        """Return the chunk's log and its encoded entries, or None if the chunk cannot be served."""
+        log = self._log(name)
         if log is None:
             return None
-        for path in self.index.paths(log, name):
-            entries = await self._device.read_entries(name.log_id, path)
-            if entry_id(entries[-1])[:TIP_BYTES] != name.tip:
-                continue
-            try:
-                await self._device.surroundings.in_thread(
-                    partial(verify_signature, entries[-1], log.genesis.certificate.log_key)
-                )
-            except PeerError:
-                # Receivers would reject the bad last signature. The chunk is offered again once it has grown.
-                return None
-            return log.genesis, entries
-        return None
+        entries = await self._read(name, lambda stores: read_servable(self.index, stores, log.state, name))
+        return None if entries is None else (log, entries)
 
+    def _log(self, name: ChunkName) -> LogSnapshot | None:
+        log = self._device.node.frontier.logs.get(name.log_id)
+        return None if log is None else snapshot_log(log, self._device.views)
 
-def _extend_from_store(chain: ChunkedChain, path: list[Segment], store: BatchStore) -> None:
-    chain.extend([entry for segment in path for entry in store.read_entries(chain.log_id, segment)])
+    async def _read(self, name: ChunkName, work: Callable[[Stores], _Result]) -> _Result:
+        return await self._device.read_store(name.log_id, lambda store: work(lambda log_id: store))
+
+    async def _in_background(self, work: Callable[[Stores], _Result]) -> _Result:
+        """Run `work` in a thread. It has its own connections, so that peers and the prover need not wait for it."""
+        device, pause_at = self._device, 0.0
+
+        def connect(file: str) -> closing[BatchStore]:
+            path = device.identity.directory / file
+            return closing(BatchStore(path, Durability.PROCESS, vfs=device.surroundings.vfs, read_only=True))
+
+        def run() -> _Result:
+            with connect(OWN_FILE) as own, connect(REPLICA_FILE) as replica:
+
+                def store_of(log_id: bytes) -> BatchStore:
+                    nonlocal pause_at
+                    if time.monotonic() >= pause_at:
+                        trio.from_thread.run(device.precedence.yield_to_tap)
+                        pause_at = time.monotonic() + _STEP_S
+                    return own if log_id in device.own_logs else replica
+
+                return work(store_of)
+
+        return await trio.to_thread.run_sync(run, limiter=self._one_plan)

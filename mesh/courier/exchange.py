@@ -2,16 +2,58 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from typing import Final
 
+from mesh.core.entry import verify_signature
+from mesh.core.kinds import Lane
 from mesh.courier.capacity import select_chunks
-from mesh.courier.chunk_index import Chunk, ChunkIndex, chunks_to_offer, superseded_chunks
+from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
 from mesh.courier.keyring import Keyring
+from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
+from mesh.courier.priorities import Tier
+from mesh.courier.snapshot import Snapshot, is_settled
+from mesh.courier.summaries import Destination, Frontiers, Summary
+from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
-from mesh.replication.frontier import Frontier
+from mesh.replication.frontier import Frontier, LogState
 from mesh.replication.node import Node
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+
+ROUND_BYTES_MAX: Final = 3_000_000
+"""A plan lists downloads up to this size, because summing up their money means decoding them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """What a phone has: its chunks, and the summaries of other devices, newest first."""
+
+    names: Collection[ChunkName]
+    summaries: Sequence[Summary] = ()
+    budget_bytes: int = LOAD_BYTES_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceState:
+    """The state of the visited device. It is not modified while a plan is made."""
+
+    logs: Snapshot
+    zone: str
+    can_encrypt: bool
+    has_rotated: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A chunk to download. It is *open* if it has unsettled money."""
+
+    chunk: Chunk
+    money: MoneyAtRisk
+    is_urgent: bool
+    is_open: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,59 +61,109 @@ class VisitPlan:
     """The chunks that a phone should upload (`want`), download (`take`) and delete (`drop`)."""
 
     want: list[ChunkName]
-    take: list[Chunk]
+    take: list[Offer]
     drop: list[ChunkName]
+    has_more: bool = False
+    """True if the next plan will list further downloads."""
+    leaves_unsettled: bool = False
+    """True if the budget has no room for all unsettled money."""
 
 
-def plan_visit(
-    node: Node,
-    index: ChunkIndex,
-    keyring: Keyring,
-    *,
-    carried: Collection[ChunkName],
-    missing: Collection[ChunkName],
-    is_settled: Callable[[ChunkName], bool],
-) -> VisitPlan:
-    """Plan the visit of a phone that has the chunks `carried`, of which this device lacks `missing`."""
-    key_chunks = {chunk.name: chunk for chunk in index.key_chunks()}
-    chunks = chunks_to_offer(index.chunks(), carried, index.forked_logs, is_settled)
-    offered_keys = (
-        {name: chunk for name, chunk in key_chunks.items() if name not in carried} if keyring.has_rotated else {}
-    )
-    take = [
-        *(chunk for chunk in offered_keys.values() if chunk.is_urgent),
-        *(chunk for chunk in chunks if chunk.name not in offered_keys),
-        *(chunk for chunk in offered_keys.values() if not chunk.is_urgent),
-    ]
-    if not keyring.can_encrypt:
-        take = []
-    superseded = set(superseded_chunks(carried, index.is_on_one_chain)) - key_chunks.keys()
-    urgent = {name for name, chunk in key_chunks.items() if chunk.is_urgent}
-    kept = select_chunks({*carried, *(chunk.name for chunk in take)} - superseded, urgent, node, is_settled)
+def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores: Stores) -> VisitPlan:
+    """Plan one round of a visit. A chunk that this device lacks is dropped only if the phone has too many."""
+    logs, carried = device.logs, set(phone.names)
+    stored = {
+        name for name in carried if name.log_id in logs and index.is_stored(stores, logs[name.log_id].state, name)
+    }
+    load = Load(logs, index, stores, carried=carried, stored=stored, budget_bytes=phone.budget_bytes)
+    if device.can_encrypt:
+        load.fill(*_destinations(device, phone.summaries, index, stores), offer_keys=device.has_rotated)
+    # Until all summaries have arrived, the device cannot tell which of the less urgent chunks are needed.
+    is_informed = all(summary.text is not None for summary in phone.summaries)
+    downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.UNSETTLED]
+    unneeded = stored - load.selected.keys() - load.replaced if is_informed and device.can_encrypt else set()
+    kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
+    downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
+    take = _offer_first_round(logs, downloads, index, stores)
     return VisitPlan(
         # Key chunks usually begin at seq 1, and unlock the others. Any other order costs one more round.
-        want=sorted(missing, key=lambda name: (name.first_seq != 1, name)),
-        take=[chunk for chunk in take if chunk.name in kept],
-        drop=[name for name in carried if name not in kept],
+        want=sorted(
+            (name for name in carried - stored if not index.was_received(name)),
+            key=lambda name: (name.first_seq != 1, name),
+        ),
+        take=take,
+        drop=sorted(carried - kept),
+        has_more=len(take) < len(downloads) or not is_informed,
+        leaves_unsettled=load.leaves_unsettled,
     )
+
+
+def _destinations(
+    device: DeviceState, summaries: Sequence[Summary], index: ChunkIndex, stores: Stores
+) -> tuple[list[Destination], list[Destination]]:
+    """Return the needs of the other zones, by their newest summaries, and those of less certain destinations.
+
+    The latter are further devices of a zone, which have probably caught up with their peers, and a device that the
+    phone has yet to meet, which may lack everything.
+    """
+    frontiers, zones = Frontiers(device.logs), {device.zone}
+    known: list[Destination] = []
+    others: list[Destination] = []
+    for summary in summaries:
+        if summary.text is not None:
+            (others if summary.zone in zones else known).append(frontiers.compare(summary.text, index, stores))
+            zones.add(summary.zone)
+    return known, [*others, frontiers.compare(b"", index, stores)]
+
+
+def _offer_first_round(
+    logs: Snapshot, downloads: list[tuple[Tier, Chunk]], index: ChunkIndex, stores: Stores
+) -> list[Offer]:
+    """Describe the first downloads. Unsettled money starts with the log that has the most."""
+    offers: list[Offer] = []
+    open_minor: Counter[bytes] = Counter()
+    size = 0
+    for tier, chunk in downloads:
+        if size >= ROUND_BYTES_MAX:
+            break
+        size += chunk.size_bytes
+        log = logs[chunk.name.log_id].state
+        money = sum_money_at_risk((index.read(stores, log, chunk.name) or ()) if log.genesis.lane is Lane.MONEY else ())
+        is_open = money.has_money and not is_settled(logs, chunk.name)
+        offers.append(Offer(chunk, money, tier is Tier.URGENT, is_open))
+        if tier is Tier.UNSETTLED and is_open:
+            open_minor[log.log_id] += money.amount_minor
+    return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))
+
+
+def read_servable(index: ChunkIndex, stores: Stores, log: LogState, name: ChunkName) -> list[bytes] | None:
+    """Return a chunk's encoded entries, or None if it is not stored or receivers would reject its last signature."""
+    entries = index.read(stores, log, name)
+    if entries is not None:
+        try:
+            verify_signature(entries[-1], log.genesis.certificate.log_key)
+        except PeerError:
+            index.mark_unservable(name)
+            return None
+    return entries
 
 
 def store_chunk(
     name: ChunkName, imported: BatchImported, node: Node, post: Callable[[BatchImported], None], keyring: Keyring
 ) -> bool:
-    """Pass a verified chunk to the node. Return False if the node has no room for it yet and needs it again.
+    """Pass a verified chunk to the node. Return True if it should never be requested again, even if it is not stored.
 
     A later revocation cutoff can admit what a quota refuses, and a node keeps only a few chunks beyond a gap in a log.
     """
     is_admitted = node.quotas.admit(imported.genesis, imported.run)
     post(imported)
-    if is_admitted and (name.log_id in node.frontier.quarantined or has_seq_range(node.frontier, name)):
+    if is_admitted and (name.log_id in node.frontier.quarantined or _has_seq_range(node.frontier, name)):
         return True
     keyring.learn_keys(imported)
     return False
 
 
-def has_seq_range(frontier: Frontier, name: ChunkName) -> bool:
+def _has_seq_range(frontier: Frontier, name: ChunkName) -> bool:
     """Return True if the device has entries at all seqs of a chunk. A key chunk may have supplied only the last one."""
     log = frontier.logs.get(name.log_id)
     return log is not None and any(

@@ -4,6 +4,8 @@
 GET   /                   the courier page and its files
 GET   /here               this device's venue and name, and a digest that changes whenever its logs do
 POST  /carry              the phone's inventory; the response lists chunks to upload, download, drop or mark settled
+GET   /summary            the ranges of logs that this device stores
+POST  /summary/ID         upload another device's summary, to which the inventory refers
 GET   /parcel/NAME        download one chunk
 POST  /parcel/NAME        upload one chunk; the response is sent once it is on disk
 ====  ==================  ==========================================================================================
@@ -16,7 +18,7 @@ from __future__ import annotations
 
 import json
 import os
-from dataclasses import dataclass, field
+import re
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final
@@ -24,21 +26,18 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.chunk_index import Chunk
 from mesh.courier.chunk_source import ChunkSource
-from mesh.courier.exchange import plan_visit, store_chunk
+from mesh.courier.exchange import DeviceState, Inventory, Offer, VisitPlan, store_chunk
+from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.keyring import Keyring
+from mesh.courier.load import LOAD_BYTES_MAX
 from mesh.courier.parcels import BadParcel, ChunkName, UnknownKey, parse_chunk_name
-from mesh.entries.courier_pickup import PHONE_ID_BYTES, Pickup, encode_pickup
+from mesh.courier.pickups import PickupQueue
+from mesh.courier.snapshot import Snapshot, is_settled
+from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, SUMMARY_BYTES_MAX, Summary, SummaryCache
+from mesh.entries.courier_pickup import PHONE_ID_BYTES, encode_pickup
 from mesh.errors import PeerError
-from mesh.limits import (
-    CARRIED_INTERVAL_S,
-    CARRIED_LOGS_MAX,
-    CARRYING_PHONES_MAX,
-    PARCELS_PER_PHONE_MAX,
-    PHONES_CONNECTIONS_MAX,
-    PHONES_INVENTORY_BYTES_MAX,
-)
+from mesh.limits import CARRIED_INTERVAL_S, PHONES_CONNECTIONS_MAX
 from mesh.shell.devices.sealed_keys import load_link_seed
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import Program
@@ -52,11 +51,14 @@ from mesh.web.server import serve_client
 FILES: Final = {"/": "phone.html", "/phone.css": "phone.css", "/phone.js": "phone.js"}
 ACCESS_POINT_HOSTNAME: Final = "carry.internal"
 """The DNS name that every access point may use in addition to its address."""
-NAMES_PER_REQUEST_MAX: Final = 2 * PARCELS_PER_PHONE_MAX
-"""A phone downloads before it deletes, so an interrupted visit can leave it with twice its capacity."""
+REQUEST_BYTES_MAX: Final = SUMMARY_BYTES_MAX
+"""Also room for an inventory of 16,000 names, four times what a phone should hold."""
 _LISTEN_RETRY_S: Final = 5.0
 _PARCEL_PATH: Final = "/parcel/"
+_SUMMARY_PATH: Final = "/summary/"
+_SUMMARY_ID: Final = re.compile(r"[0-9a-f]{32}")
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
+_NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
 _KEY_ALERT: Final = Alert(
     "bundle key",
     "a device has no safe bundle key, so phones may need extra trips and older devices cannot read their chunks",
@@ -101,13 +103,14 @@ class PhoneServer:
             device.views, device.root, device.certificate, load_link_seed(device.identity), os.urandom
         )
         device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
-        self._phones: dict[bytes, _PhoneState] = {}
+        self._summaries = SummaryCache()
+        self._partial_plans = 0
+        """Part of the reported state, so that a page which does not know `more` requests the next round too."""
+        self._pickups = PickupQueue()
         self._pickup_queued = trio.Event()
 
     async def handle_connection(self, stream: trio.SocketStream) -> None:
-        await serve_client(
-            stream, self._respond, error_response, body_bytes_max=PHONES_INVENTORY_BYTES_MAX, limit=self._limit
-        )
+        await serve_client(stream, self._respond, error_response, body_bytes_max=REQUEST_BYTES_MAX, limit=self._limit)
 
     async def _respond(self, request: Request) -> Response:
         host = request.headers.get("host", "")
@@ -127,6 +130,8 @@ class PhoneServer:
     async def _get(self, path: str) -> Response:
         if path == "/here":
             return _json_response(self._describe_device())
+        if path == "/summary":
+            return Response(HTTPStatus.OK, "text/plain", await self.chunks.summary(), headers=PAGE_HEADERS)
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))
         return self._files.get(path) or error_response(HTTPStatus.NOT_FOUND, "page not found")
@@ -136,6 +141,9 @@ class PhoneServer:
             return _json_response(await self._plan_visit(request.body))
         if request.method == "POST" and request.path.startswith(_PARCEL_PATH):
             return await self._receive_parcel(parse_chunk_name(request.path.removeprefix(_PARCEL_PATH)), request.body)
+        if request.method == "POST" and request.path.startswith(_SUMMARY_PATH):
+            self._summaries.put(_parse_summary_id(request.path.removeprefix(_SUMMARY_PATH)), request.body)
+            return _NO_CONTENT
         return error_response(HTTPStatus.METHOD_NOT_ALLOWED, "this method is not allowed for this path")
 
     # -- Endpoints ---------------------------------------------------------------------------------------------------
@@ -153,53 +161,38 @@ class PhoneServer:
             "forwards": Role.GATEWAY in device.certificate.roles,
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
-            "state": device.node.frontier.digest().hex()[:16],
+            "state": f"{device.node.frontier.digest().hex()[:16]}.{self._partial_plans}",
         }
 
     async def _plan_visit(self, body: bytes) -> dict[str, Json]:
-        phone, carried = _parse_inventory(body)
-        await self.chunks.update_index()
-        is_settled = self.chunks.is_settled
-        missing = [name for name in sorted(carried) if not await self.chunks.is_stored(name)]
-        plan = plan_visit(
-            self._device.node, self.chunks.index, self._keyring, carried=carried, missing=missing, is_settled=is_settled
-        )
-        money = {name for name in carried if self.chunks.lane(name) is Lane.MONEY}
-        unsettled = {name for name in money if not is_settled(name)}
-        if not any(self._has_unsettled_money(chunk) for chunk in plan.take):
-            self._queue_pickup(phone, unsettled.difference(missing))
-        if unsettled and phone in self._phones:
-            self._phones[phone].confirmed = set()  # A ledger restore can withdraw acknowledgements.
-        if money and not unsettled and self._phone_state(phone).confirmed != money:
-            self._phone_state(phone).confirmed = money
-            text = f"all that phone {phone.hex()[:4]} carried has arrived, and the phone was notified"
-            self._program.emit("arrived", text, phone=phone.hex())
+        phone, names, zones, budget_bytes = await trio.to_thread.run_sync(_parse_inventory, body)
+        summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in zones.items()}
+        logs = await self.chunks.snapshot()
+        state = DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
+        plan = await self.chunks.plan(state, Inventory(names, list(summaries.values()), budget_bytes))
+        if plan.has_more and not summaries:
+            self._partial_plans += 1
+        money = [name for name in names if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
+        settled = {name for name in money if is_settled(logs, name)}
+        if money:
+            self._track_money(phone, plan, set(money) - settled)
         return {
             "want": [str(name) for name in plan.want],
-            "take": [self._offer(chunk) for chunk in plan.take],
+            "take": [_describe_offer(offer, logs) for offer in plan.take],
             "drop": [str(name) for name in plan.drop],
-            "safe": [str(name) for name in money if is_settled(name)],
-        }
-
-    def _has_unsettled_money(self, chunk: Chunk) -> bool:
-        return chunk.money.has_money and not self.chunks.is_settled(chunk.name)
-
-    def _offer(self, chunk: Chunk) -> dict[str, Json]:
-        return {
-            "name": str(chunk.name),
-            "bytes": chunk.size_bytes,
-            "bar": self.chunks.author_name(chunk.name.log_id),
-            "minor": chunk.money.amount_minor,
-            "since": chunk.money.oldest_ms,
-            "open": self._has_unsettled_money(chunk),
-            "urgent": chunk.is_urgent,
+            "safe": [str(name) for name in settled],
+            "want_summaries": [key for key, summary in summaries.items() if summary.text is None],
+            "more": plan.has_more,
+            "left_behind": plan.leaves_unsettled,
         }
 
     async def _send_parcel(self, name: ChunkName) -> Response:
         contents = await self.chunks.read(name)
         if contents is None:
             return error_response(HTTPStatus.NOT_FOUND, "this chunk is no longer available; request a new list")
-        encrypt = self._keyring.encryptor(name, *contents, is_key_chunk=self.chunks.index.is_key_chunk(name))
+        log, entries = contents
+        is_key_chunk = is_key_range(key_chunks(log), name.first_seq, name.last_seq)
+        encrypt = self._keyring.encryptor(name, log.state.genesis, entries, is_key_chunk=is_key_chunk)
         if encrypt is None:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this device has no key to encrypt chunks")
         return Response(
@@ -217,50 +210,48 @@ class PhoneServer:
             await self._device.replica.flushed()
             if is_done:
                 self.chunks.index.mark_received(name)
-        return Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
+        return _NO_CONTENT
 
     # -- Pickup tracking ---------------------------------------------------------------------------------------------
 
-    def _phone_state(self, phone: bytes) -> _PhoneState:
-        if phone not in self._phones and len(self._phones) >= CARRYING_PHONES_MAX:
-            del self._phones[next(iter(self._phones))]
-        return self._phones.setdefault(phone, _PhoneState())
-
-    def _queue_pickup(self, phone: bytes, carried: set[ChunkName]) -> None:
-        for name in carried:
-            state = self._phone_state(phone)
-            if name.last_seq > state.picked_up.get(name.log_id, -1):
-                state.picked_up[name.log_id] = state.unlogged[name.log_id] = name.last_seq
-                self._pickup_queued.set()
+    def _track_money(self, phone: bytes, plan: VisitPlan, unsettled: set[ChunkName]) -> None:
+        """Queue a record of the phone's unsettled money, or report that all of it has arrived."""
+        is_downloading = any(offer.is_open for offer in plan.take)
+        self._pickups.add(phone, unsettled.difference(plan.want, plan.drop), is_downloading=is_downloading)
+        self._pickup_queued.set()
+        if self._pickups.set_arrived(phone, not unsettled):
+            text = f"all that phone {phone.hex()[:4]} carried has arrived, and the phone was notified"
+            self._program.emit("arrived", text, phone=phone.hex())
 
     async def log_pickups(self) -> None:
         """Append queued pickups to the control log at a limited rate, so that operators can trace unsettled money."""
+        device = self._device
         while True:
-            await self._pickup_queued.wait()
-            phone, state = next(
-                ((phone, known) for phone, known in self._phones.items() if known.unlogged), (b"", None)
-            )
-            if state is None:
-                self._pickup_queued = trio.Event()
+            self._pickup_queued = trio.Event()
+            with device.views.changing:
+                pickup = self._pickups.pop(trio.current_time(), device.views.receipts.covers)
+            if pickup is None:
+                with trio.move_on_at(self._pickups.next_due_s()):
+                    await self._pickup_queued.wait()
                 continue
-            pickup = Pickup(phone, tuple(sorted(state.unlogged.items()))[:CARRIED_LOGS_MAX])
-            state.unlogged = {}
-            await self._device.append(Lane.CONTROL, Kind.CARRIED, encode_pickup(pickup))
-            bars = sorted({self.chunks.author_name(log_id) for log_id, _ in pickup.logs})
-            text = f"phone {phone.hex()[:4]} carries what {', '.join(bars)} sold"
-            self._program.emit("carried", text, phone=phone.hex(), bars=bars)
+            await device.append(Lane.CONTROL, Kind.CARRIED, encode_pickup(pickup))
+            bars = sorted({device.node.frontier.logs[log_id].genesis.certificate.name for log_id, _ in pickup.logs})
+            text = f"phone {pickup.phone.hex()[:4]} carries what {', '.join(bars)} sold"
+            self._program.emit("carried", text, phone=pickup.phone.hex(), bars=bars)
             await trio.sleep(CARRIED_INTERVAL_S)
 
 
-@dataclass(slots=True)
-class _PhoneState:
-    """In-memory state of one phone. Phones choose their own ids, so the number of these is bounded."""
-
-    picked_up: dict[bytes, int] = field(default_factory=dict)
-    """The highest seq that is logged or queued as picked up, by log id."""
-    unlogged: dict[bytes, int] = field(default_factory=dict)
-    confirmed: set[ChunkName] = field(default_factory=set)
-    """The phone's money chunks when it was last told that all of them are settled."""
+def _describe_offer(offer: Offer, logs: Snapshot) -> dict[str, Json]:
+    name = offer.chunk.name
+    return {
+        "name": str(name),
+        "bytes": offer.chunk.size_bytes,
+        "bar": logs[name.log_id].state.genesis.certificate.name,
+        "minor": offer.money.amount_minor,
+        "since": offer.money.oldest_ms,
+        "open": offer.is_open,
+        "urgent": offer.is_urgent,
+    }
 
 
 def _is_allowed_host(host: str) -> bool:
@@ -273,15 +264,27 @@ def _is_allowed_host(host: str) -> bool:
     return True
 
 
-def _parse_inventory(body: bytes) -> tuple[bytes, set[ChunkName]]:
+def _parse_inventory(body: bytes) -> tuple[bytes, set[ChunkName], dict[str, str], int]:
+    """Return the phone's id, its chunks, the zones of its summaries by id, and its budget in bytes."""
     try:
         inventory = json.loads(body)
         phone, names = bytes.fromhex(inventory["phone"]), inventory["names"]
+        summaries = inventory.get("summaries", [])[:SUMMARIES_PER_PHONE_MAX]
+        zones = {_parse_summary_id(summary["id"]): str(summary["zone"]) for summary in summaries}
+        budget_bytes = inventory.get("budget", LOAD_BYTES_MAX)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise BadParcel("the request must be a JSON object with 'phone' and 'names'") from error
-    if len(phone) != PHONE_ID_BYTES or not isinstance(names, list) or len(names) > NAMES_PER_REQUEST_MAX:
-        raise BadParcel(f"'phone' must have {PHONE_ID_BYTES} bytes, and 'names' at most {NAMES_PER_REQUEST_MAX} items")
-    return phone, {parse_chunk_name(str(name)) for name in names}
+        raise BadParcel("the request must be a JSON object with 'phone', 'names' and optional 'summaries'") from error
+    if len(phone) != PHONE_ID_BYTES or not isinstance(names, list):
+        raise BadParcel(f"'phone' must have {PHONE_ID_BYTES} bytes, and 'names' must be a list")
+    if type(budget_bytes) is not int or budget_bytes < 0:
+        raise BadParcel("'budget' must be a number of bytes")
+    return phone, {parse_chunk_name(str(name)) for name in names}, zones, min(budget_bytes, LOAD_BYTES_MAX)
+
+
+def _parse_summary_id(text: str) -> str:
+    if not _SUMMARY_ID.fullmatch(text):
+        raise BadParcel("a summary's id must be 32 hexadecimal digits")
+    return text
 
 
 def _json_response(content: dict[str, Json]) -> Response:

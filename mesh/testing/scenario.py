@@ -183,6 +183,8 @@ class PhonesConfig:
     """Probability that the browser is killed during a stay in a zone."""
     emptied: float = 0.1
     """Probability that a killed browser also loses its storage."""
+    load_bytes: int = 20_000_000
+    """The byte budget of each phone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -397,7 +399,9 @@ def _check_values(scenario: Scenario) -> None:
         if (zone.up_s[0] > 0) != (zone.down_s[0] > 0):
             raise BadScenario(f"zone {zone.name!r} needs positive values for both up_s and down_s, or for neither")
     positive = {"gateway_poll_s": scenario.gateway_poll_s}
-    positive |= {f"phones.{name}": getattr(scenario.phones, name) for name in ("dwell_s", "walk_s", "rate_kbit_s")}
+    positive |= {
+        f"phones.{name}": getattr(scenario.phones, name) for name in ("dwell_s", "walk_s", "rate_kbit_s", "load_bytes")
+    }
     positive |= {"people.price_cents": people.price_cents[0], "people.clone_pace_s": people.clone_pace_s[0]}
     for name, quality in (("network", scenario.network), ("backbone", scenario.backbone)):
         shares |= {f"{name}.loss": quality.loss, f"{name}.split": quality.split}

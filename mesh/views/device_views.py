@@ -28,6 +28,7 @@ from mesh.views.membership.rules_version import RulesView
 from mesh.views.membership.trust import TrustView
 from mesh.views.monitoring.couriers import PickupsView
 from mesh.views.monitoring.open_bars import OpenBarsView
+from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
@@ -68,7 +69,8 @@ class DeviceViews:
         self.checks = OnlineChecksView(root, self.trust, tables)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
-        self.carried = PickupsView()
+        self.carried = PickupsView(tables)
+        self.priority_entries = PriorityEntriesView(tables)
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
@@ -108,6 +110,7 @@ class DeviceViews:
         self.trust.fold(run)
         self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
+            self.priority_entries.fold(run)
             self.fold_control(run, genesis)
         return []
 

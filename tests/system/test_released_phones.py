@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.couriers import Office, Phone, Place
+from tests.couriers import Office, Phone, Place, ReleasedPhone
 from tests.programs import Program
 from tests.released import unpack
 from tests.system.commands import READER
@@ -30,10 +30,11 @@ def released(office, name):
         yield Place(bar.until("phones")["port"])
 
 
-async def test_released_bar_four_keys_behind_catches_up_in_one_visit(office):
+@pytest.mark.parametrize("page", [Phone, ReleasedPhone])
+async def test_released_bar_four_keys_behind_catches_up_in_one_visit(office, page):
     async with office.running("far") as far:
         sale = await far.sell()
-    phone = Phone()
+    phone = page()
     with released(office, "far") as far:
         async with office.running("near") as near:
             await near.sell()

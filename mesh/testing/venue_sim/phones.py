@@ -1,28 +1,28 @@
 """Simulated staff phones that carry encrypted log chunks between zones, as `mesh/courier/phone.js` does.
 
 A phone has no keys and is not a replication peer. It walks randomly between zones. In each zone it contacts one running
-device, which plans its uploads, downloads and deletions with the production rules (:mod:`mesh.courier.chunk_index`).
+device, which plans its uploads, downloads and deletions with the production rules (:mod:`mesh.courier.exchange`).
 Chunks are transferred one at a time at a limited rate. The phone may leave, or its browser may be killed and lose its
 storage; an interrupted transfer starts over elsewhere.
 
-HTTP and the devices' records of which phone carries which chunk are not simulated.
+HTTP, the time that summaries take to transfer, and the records of which phone carries which chunk are not simulated.
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import Final, Protocol
 
-from mesh.core.entry import entry_id, verify_signature
-from mesh.courier.chunk_index import Chunk, ChunkIndex
-from mesh.courier.exchange import VisitPlan, has_seq_range, plan_visit, store_chunk
+from mesh.courier.chunk_index import ChunkIndex
+from mesh.courier.exchange import DeviceState, Inventory, Offer, VisitPlan, plan_visit, read_servable, store_chunk
+from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.keyring import Keyring
-from mesh.courier.parcels import TIP_BYTES, ChunkName, UnknownKey
+from mesh.courier.parcels import ChunkName, UnknownKey
+from mesh.courier.snapshot import Snapshot, snapshot_log, snapshot_logs
+from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.device import DeviceEnvironment, SimDevice
@@ -37,7 +37,7 @@ class CarriedChunk:
     """An encrypted chunk on a phone, with the metadata supplied by its source."""
 
     encrypted: bytes
-    chunk: Chunk
+    offer: Offer
     is_unsettled: bool
     """True if, as far as the phone knows, the chunk contains unacknowledged payments."""
     is_locked: bool = False
@@ -58,47 +58,35 @@ class SimChunkServer:
         """A digest that changes whenever the device's logs do."""
         return self.process.node.frontier.digest()
 
-    def plan(self, stored: Collection[ChunkName]) -> VisitPlan:
+    def plan(self, phone: Inventory) -> VisitPlan:
         """Return the chunks that the phone should upload, download and delete."""
-        for log in list(self.process.node.frontier.logs.values()):
-            for chain, path in self._index.unindexed_segments(log):
-                store = self.process.store_of(log.log_id)
-                chain.extend([entry for segment in path for entry in store.read_entries(log.log_id, segment)])
-            self.process.views.receipts.verify(log.log_id)
-        missing = [name for name in sorted(stored) if not self._has_chunk(name)]
-        return plan_visit(
-            self.process.node, self._index, self._keyring, carried=stored, missing=missing, is_settled=self.is_settled
-        )
+        keyring = self._keyring
+        state = DeviceState(self._snapshot(), self.process.node.zone, keyring.can_encrypt, keyring.has_rotated)
+        return plan_visit(state, phone, self._index, self.process.store_of)
+
+    def summary(self) -> Summary:
+        return Summary(self.process.node.zone, Frontiers(self._snapshot()).summary())
+
+    def _snapshot(self) -> Snapshot:
+        return dict(snapshot_logs(self.process.node, self.process.views))
 
     def is_settled(self, name: ChunkName) -> bool:
         return self.process.views.receipts.covers(name.log_id, name.last_seq)
 
-    def _has_chunk(self, name: ChunkName) -> bool:
-        if not self._index.is_known(name) and has_seq_range(self.process.node.frontier, name):
-            stored = self.process.store_of(name.log_id).read_at(name.log_id, name.last_seq)
-            if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in stored):
-                self._index.mark_received(name)
-        return self._index.is_known(name)
-
     def download(self, name: ChunkName) -> bytes | None:
         """Return the encrypted chunk, or None if it is no longer available."""
-        log, store = self.process.node.frontier.logs.get(name.log_id), self.process.store_of(name.log_id)
-        if log is None:
+        log = self.process.node.frontier.logs.get(name.log_id)
+        entries = None if log is None else read_servable(self._index, self.process.store_of, log, name)
+        if log is None or entries is None:
             return None
-        for path in self._index.paths(log, name):
-            entries = [entry for segment in path for entry in store.read_entries(name.log_id, segment)]
-            if entry_id(entries[-1])[:TIP_BYTES] == name.tip:
-                with suppress(PeerError):
-                    verify_signature(entries[-1], log.genesis.certificate.log_key)
-                    encrypt = self._keyring.encryptor(
-                        name, log.genesis, entries, is_key_chunk=self._index.is_key_chunk(name)
-                    )
-                    return None if encrypt is None else encrypt()
-        return None
+        is_key_chunk = is_key_range(key_chunks(snapshot_log(log, self.process.views)), name.first_seq, name.last_seq)
+        encrypt = self._keyring.encryptor(name, log.genesis, entries, is_key_chunk=is_key_chunk)
+        return None if encrypt is None else encrypt()
 
     def upload(self, name: ChunkName, encrypted: bytes) -> None:
         """Store a chunk from a phone. Raises `PeerError` if it is invalid or cannot be decrypted."""
-        if not self._has_chunk(name):
+        log = self.process.node.frontier.logs.get(name.log_id)
+        if log is None or not self._index.is_stored(self.process.store_of, log, name):
             decrypted = self._keyring.decryptor(name, encrypted)()
             if store_chunk(name, decrypted, self.process.node, self.process.post, self._keyring):
                 self._index.mark_received(name)
@@ -140,12 +128,14 @@ class SimPhone:
         """The start of the current stay; None while the page is closed."""
         self._stays: list[ZoneStay] = []
         self._chunks: dict[ChunkName, CarriedChunk] = {}
+        self._summaries: dict[str, Summary] = {}
+        """By device name, oldest first."""
         self._session = 0
         """Incremented when the page closes, to invalidate scheduled callbacks."""
         self._server: SimChunkServer | None = None
         self._state = b""
         self._uploads: deque[ChunkName] = deque()
-        self._downloads: deque[Chunk] = deque()
+        self._downloads: deque[Offer] = deque()
 
     # -- Walking -----------------------------------------------------------------------------------------------------
 
@@ -169,6 +159,7 @@ class SimPhone:
         self._end_session("phone_killed")
         if self._walk_rng.random() < self._config.emptied:
             self._chunks.clear()
+            self._summaries.clear()
             self._world.fired["phone_emptied"] += 1
 
     def _leave(self) -> None:
@@ -222,33 +213,38 @@ class SimPhone:
             self._poll(session)
             return
         self._state = server.state
-        plan = server.plan(self._chunks.keys())
+        summaries = [summary for name, summary in reversed(self._summaries.items()) if name != server.process.name]
+        plan = server.plan(Inventory(self._chunks.keys(), summaries[:SUMMARIES_PER_PHONE_MAX], self._config.load_bytes))
+        for name in plan.drop:
+            del self._chunks[name]
         for name, carried in self._chunks.items():
-            if carried.chunk.money.has_money and (server.is_settled(name) or not plan.want):
+            if carried.offer.money.has_money and (server.is_settled(name) or not plan.want):
                 carried.is_unsettled = not server.is_settled(name)
         self._uploads.extend(sorted(plan.want, key=self._urgency))
         self._downloads.extend(plan.take)
         self._downloads.extend(
-            item.chunk for name, item in self._chunks.items() if item.is_locked and name not in plan.want
+            item.offer for name, item in self._chunks.items() if item.is_locked and name not in plan.want
         )
         self._next_transfer(session, server, plan)
 
-    def _urgency(self, name: ChunkName) -> tuple[bool, bool, int]:
+    def _urgency(self, name: ChunkName) -> tuple[bool, bool]:
         carried = self._chunks[name]
-        return not carried.chunk.is_urgent, not carried.is_unsettled, -carried.chunk.money.amount_minor
+        return not carried.offer.is_urgent, not carried.is_unsettled
 
     # -- Transfers ---------------------------------------------------------------------------------------------------
 
     def _next_transfer(self, session: int, server: SimChunkServer, plan: VisitPlan) -> None:
         """Start the next transfer: uploads before downloads, each in priority order."""
         if self._uploads:
-            size_bytes = self._chunks[self._uploads[0]].chunk.size_bytes
+            size_bytes = self._chunks[self._uploads[0]].offer.chunk.size_bytes
         elif self._downloads:
-            size_bytes = self._downloads[0].size_bytes
+            size_bytes = self._downloads[0].chunk.size_bytes
         else:
-            for name in plan.drop:
-                self._chunks.pop(name, None)
-            self._clock.after(POLL_S, partial(self._poll, session))
+            self._summaries.pop(server.process.name, None)
+            self._summaries[server.process.name] = server.summary()
+            if plan.has_more:
+                self._state = b""
+            self._clock.after(0.0 if plan.has_more else POLL_S, partial(self._poll, session))
             return
         duration_s = self._round_trip_s() + size_bytes * 8 / (self._config.rate_kbit_s * 1000)
         self._clock.after(duration_s, partial(self._finish_transfer, session, server, plan))
@@ -275,13 +271,13 @@ class SimPhone:
             self._download(server, self._downloads.popleft())
         self._next_transfer(session, server, plan)
 
-    def _download(self, server: SimChunkServer, chunk: Chunk) -> None:
-        name, encrypted = chunk.name, server.download(chunk.name)
+    def _download(self, server: SimChunkServer, offer: Offer) -> None:
+        name, encrypted = offer.chunk.name, server.download(offer.chunk.name)
         if encrypted is not None:
             # Check durable-before-visible as on a link. The count is 0 because phones do not add to redundancy.
             self._world.on_batch_sent(server.process.name, self.name, name.log_id, name.last_seq, 0)
-            is_unsettled = chunk.money.has_money and not server.is_settled(name)
-            self._chunks[name] = CarriedChunk(encrypted, chunk, is_unsettled)
+            is_unsettled = offer.money.has_money and not server.is_settled(name)
+            self._chunks[name] = CarriedChunk(encrypted, offer, is_unsettled)
 
     def _round_trip_s(self) -> float:
         return 2 * self._rng.uniform(*self._world.scenario.network.latency_ms) / 1000

@@ -6,11 +6,16 @@ Phones sign nothing, so this only helps operators to locate missing money. It ne
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Final
 
 from mesh.entries.courier_pickup import decode_pickup
 from mesh.errors import PeerError
 from mesh.limits import CARRYING_PHONES_MAX
+from mesh.views.tables import Table, Tables
+
+PICKUPS_PER_LOG_MAX: Final = 32
+"""The newest pickups kept for each phone and log. They span over two hours of a phone that stays at a bar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +28,23 @@ class PhoneInTransit:
     logs: tuple[tuple[bytes, int], ...]
 
 
+@dataclass(slots=True)
+class _Phone:
+    latest_ms: int = 0
+    logs: dict[bytes, dict[int, int]] = field(default_factory=dict)
+    """The earliest pickup time by log id and last seq."""
+
+
 class PickupsView:
     """The pickups in CARRIED entries, for a bounded number of phones."""
 
-    def __init__(self) -> None:
-        self._phones: dict[bytes, dict[bytes, dict[int, int]]] = {}
-        """The earliest pickup time by phone, log id and last seq."""
+    def __init__(self, tables: Tables | None = None) -> None:
+        self._phones: Table[_Phone] = (Tables() if tables is None else tables).open(
+            "pickups",
+            decode=lambda data: _Phone(*data),
+            encode=lambda phone: [phone.latest_ms, phone.logs],
+            cached=True,
+        )
 
     def fold(self, body: bytes, time_ms: int) -> None:
         """Add an entry. A malformed one is ignored."""
@@ -36,20 +52,23 @@ class PickupsView:
             pickup = decode_pickup(body)
         except PeerError:
             return
-        logs = self._phones.setdefault(pickup.phone, {})
+        phone = self._phones.edit(pickup.phone, _Phone)
+        phone.latest_ms = max(phone.latest_ms, time_ms)
         for log_id, seq in pickup.logs:
-            pickups = logs.setdefault(log_id, {})
+            pickups = phone.logs.setdefault(log_id, {})
             pickups[seq] = min(time_ms, pickups.get(seq, time_ms))
+            if len(pickups) > PICKUPS_PER_LOG_MAX:
+                del pickups[min(pickups)]
         if len(self._phones) > CARRYING_PHONES_MAX:
-            del self._phones[next(iter(self._phones))]
+            self._phones.pop(min(self._phones, key=lambda key: (self._phones[key].latest_ms, key)))
 
     def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[PhoneInTransit]:
         """Return the phones with unsettled entries, oldest first. `is_safe(log_id, seq)` is True if settled."""
         in_transit = []
-        for phone, logs in self._phones.items():
+        for phone, known in self._phones.items():
             unsettled = {
                 log_id: {seq: time_ms for seq, time_ms in pickups.items() if not is_safe(log_id, seq)}
-                for log_id, pickups in logs.items()
+                for log_id, pickups in known.logs.items()
             }
             times = [time_ms for pickups in unsettled.values() for time_ms in pickups.values()]
             if times:

@@ -1,14 +1,17 @@
 """One device cannot fill a phone at the expense of the others."""
 
+from dataclasses import replace
+
 import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import capacity
 from mesh.courier.parcels import ChunkName
+from mesh.courier.snapshot import LogSnapshot
 from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
-from mesh.replication.events import BatchImported
-from mesh.replication.node import Node
+from mesh.replication.frontier import Frontier
+from mesh.views.monitoring.priority_entries import PriorityEntry
 from tests.couriers import Office, Phone
 from tests.factory import LogWriter, Venue
 
@@ -16,27 +19,26 @@ from tests.factory import LogWriter, Venue
 def test_capacity_is_shared_fairly_and_revoked_authors_come_last():
     venue = Venue()
     flooder, busy, quiet = (venue.device(name, Role.READER) for name in ("flooder", "busy", "quiet"))
-    node = Node(venue.device("gate", Role.GATEWAY).certificate, venue.root, "main")
+    logs = {}
 
-    def chunks(log, count):
-        node.handle(
-            BatchImported(parse_genesis(log.entries[0], venue.root), validate_batch(log.log_id, log.entries)), 0
-        )
+    def chunks(log, count, **facts):
+        frontier, batch = Frontier(), validate_batch(log.log_id, log.entries)
+        state = frontier.open_log(log.log_id, parse_genesis(log.entries[0], venue.root))
+        frontier.add_branch(batch, None, attached=True)
+        logs[log.log_id] = LogSnapshot(state, **facts)
         return [ChunkName(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
 
-    flood, many, few = chunks(LogWriter(flooder), 6000), chunks(LogWriter(busy), 3000), chunks(LogWriter(quiet), 10)
-    names, is_safe, share = {*flood, *many, *few}, set(many[:100]).__contains__, (LIMIT - 10) // 2
-    assert capacity.select_chunks(names, (), node, is_safe) == {*few, *flood[:share], *many[100 : 100 + share]}
+    flood, few = chunks(LogWriter(flooder), 6000), chunks(LogWriter(quiet), 10)
+    many = chunks(LogWriter(busy), 3000, settled_seq=100 * 512 - 1)
+    names, share = {*flood, *many, *few}, (LIMIT - 10) // 2
+    assert capacity.select_chunks(names, logs) == {*few, *flood[:share], *many[100 : 100 + share]}
 
     office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
     office.append(Kind.REVOCATION, venue.revoke(flooder, {}))
-    urgent = set(chunks(office, 1))
-    assert capacity.select_chunks(names | urgent, urgent, node, is_safe) == {
-        *urgent,
-        *few,
-        *many,
-        *flood[: LIMIT - 3011],
-    }
+    chunks(office, 0, priority_entries=(PriorityEntry(1, Kind.REVOCATION, 300),))
+    logs[flood[0].log_id] = replace(logs[flood[0].log_id], is_suspect=True)
+    urgent = ChunkName(office.log_id, 1, 1, bytes(8))
+    assert capacity.select_chunks({*names, urgent}, logs) == {urgent, *few, *many, *flood[: LIMIT - 3011]}
 
 
 @pytest.mark.full

@@ -12,8 +12,9 @@ from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, EnvelopeKey, is_envelope, make_envelope_key, unwrap
 from mesh.courier.parcels import parse_chunk_name
+from mesh.courier.priorities import CELL_ENTRIES
 from mesh.errors import PeerError
-from mesh.limits import BATCH_ENTRIES_MAX, PARCEL_BYTES_MAX
+from mesh.limits import PARCEL_BYTES_MAX
 from mesh.shell.devices.key_distribution import distribute_missing_keys, rotate
 from mesh.shell.devices.sealed_keys import decrypt_keys
 from mesh.shell.office.authority import open_authority
@@ -195,11 +196,11 @@ async def test_phone_cannot_read_modify_or_rename_chunks(office):
 
 @pytest.mark.full
 @pytest.mark.proves("B3")
-@pytest.mark.parametrize("withheld", [0, BATCH_ENTRIES_MAX])
+@pytest.mark.parametrize("withheld", [0, CELL_ENTRIES])
 async def test_withheld_chunk_shows_as_a_gap_until_it_is_delivered(office, withheld):
     phone = Phone()
     async with office.running("near") as near:
-        for _ in range(2 * BATCH_ENTRIES_MAX):
+        for _ in range(2 * CELL_ENTRIES):
             sale = await near.sell()
         await phone.visit(near)
     (name,) = (name for name in phone.names_of(sale[0]) if parse_chunk_name(name).first_seq == withheld)

@@ -14,8 +14,8 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.server import NAMES_PER_REQUEST_MAX, PhoneServer
-from mesh.limits import PARCELS_PER_PHONE_MAX, PHONES_INVENTORY_BYTES_MAX
+from mesh.courier.server import REQUEST_BYTES_MAX, PhoneServer
+from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.program import Program
 from tests.browser import ask
@@ -23,7 +23,7 @@ from tests.factory import LogWriter, Wristband
 from tests.system.processes import Enrolled, own_venue
 
 PHONE = "00112233aabbccdd"
-TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(NAMES_PER_REQUEST_MAX + 1)]
+TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(3 * PARCELS_PER_PHONE_MAX)]
 
 
 @dataclass
@@ -95,7 +95,11 @@ async def test_cross_origin_post_is_refused(server: Server) -> None:
         b'{"phone": "00112233aabbccdd", "names": "all"}',
         b'{"phone": "00112233aabbccdd", "names": [7]}',
         b'{"phone": "00112233aabbccdd", "names": ["../own.db"]}',
-        json.dumps({"phone": PHONE, "names": TOO_MANY}).encode(),
+        b'{"phone": "00112233aabbccdd", "names": [], "summaries": [7]}',
+        b'{"phone": "00112233aabbccdd", "names": [], "summaries": {}}',
+        b'{"phone": "00112233aabbccdd", "names": [], "summaries": [{"id": "../own.db", "zone": ""}]}',
+        b'{"phone": "00112233aabbccdd", "names": [], "budget": -1}',
+        b'{"phone": "00112233aabbccdd", "names": [], "budget": "all"}',
         b"[" * 100_000,
     ],
 )
@@ -105,11 +109,11 @@ async def test_malformed_inventory_is_refused_with_a_reason(server: Server, body
 
 
 async def test_overfull_phone_is_told_to_drop_the_surplus(server):
-    assert len((await server.send_inventory(*TOO_MANY[: PARCELS_PER_PHONE_MAX + 7]))["drop"]) == 7
+    assert len((await server.send_inventory(*TOO_MANY))["drop"]) == len(TOO_MANY) - PARCELS_PER_PHONE_MAX
 
 
 async def test_oversized_requests_and_unknown_routes_are_rejected(server: Server) -> None:
-    assert (await server.request("POST", "/carry", bytes(PHONES_INVENTORY_BYTES_MAX + 1)))[0] == 413
+    assert (await server.request("POST", "/carry", bytes(REQUEST_BYTES_MAX + 1)))[0] == 413
     assert (await server.request("DELETE", "/carry"))[0] == 405
     for path in ("/own.db", "/parcel/", f"/parcel/{0:032}.0.1.{0:016}"):
         assert (await server.request("GET", path))[0] in {400, 404}
@@ -120,8 +124,8 @@ async def test_device_logs_a_phones_pickup(server: Server, nursery: trio.Nursery
     log, band = LogWriter(own_venue().device("bar A", Role.READER)), Wristband(own_venue(), 1)
     await server.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
     response = await server.send_inventory()
-    assert response == {"want": [], "take": [], "drop": [], "safe": []}, "without a key there is nothing to take"
-    (stored,) = {str(chunk.name) for chunk in server.phones.chunks.index.chunks() if chunk.money.taps}
+    assert not any(response.values()), "without a key there is nothing to take"
+    (stored,) = (await server.request("GET", "/summary"))[1].decode().split()
     invented = stored.replace(".1.", ".9.")
     assert (await server.send_inventory(invented))["want"] == [invented], (
         "an unknown chunk is requested, and no pickup is logged"

@@ -1,0 +1,205 @@
+"""Choose the chunks that a phone should hold within its byte budget. No I/O: the caller supplies the store.
+
+The tiers (:mod:`mesh.courier.priorities`) are filled in order. Each first takes at most `TIER_SHARE` of the remaining
+room, so that a long backlog cannot starve the tiers below it; a second pass hands out the rest. Within a tier,
+destinations get equal shares of bytes, and so do the authors within a destination's share.
+
+A chunk that the phone already has counts like a new one. The load is therefore bounded, and planning it reads no more
+than the budget.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import Final, TypeAlias
+
+from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
+from mesh.courier.key_chunks import is_key_range, key_chunks
+from mesh.courier.parcels import ChunkName
+from mesh.courier.priorities import CELL_ENTRIES, Queue, Tier, queues_by_tier
+from mesh.courier.snapshot import LogSnapshot, Snapshot
+from mesh.courier.summaries import Destination
+from mesh.limits import PARCELS_PER_PHONE_MAX
+from mesh.replication.frontier import Segment
+
+LOAD_BYTES_MAX: Final = 20_000_000
+TIER_SHARE: Final = 0.75
+_SHORT_ENTRIES: Final = 32
+"""A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
+
+_Steps: TypeAlias = Iterator[int]
+"""Adds one chunk to the load in each step, and yields the bytes that it took."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """The part of a chunk on the phone that lies on one stored branch."""
+
+    name: ChunkName
+    segment: Segment
+
+
+class Load:
+    """The selection for one phone, which has the chunks `carried`. This device has those in `stored` too."""
+
+    def __init__(
+        self,
+        logs: Snapshot,
+        index: ChunkIndex,
+        stores: Stores,
+        *,
+        carried: Collection[ChunkName],
+        stored: Collection[ChunkName],
+        budget_bytes: int,
+    ) -> None:
+        self.selected: dict[ChunkName, int] = {}
+        """The bytes charged for each chunk of the load."""
+        self.downloads: list[tuple[Tier, Chunk]] = []
+        """The selected chunks that the phone lacks, in download order."""
+        self.replaced: set[ChunkName] = set()
+        """Carried chunks that are only needed until a longer chunk has been downloaded."""
+        self.leaves_unsettled = False
+        """True if unsettled money did not fit."""
+        self._logs, self._index, self._stores = logs, index, stores
+        self._carried, self._stored = carried, stored
+        self._room_bytes = budget_bytes
+        self._cost_min = budget_bytes // PARCELS_PER_PHONE_MAX + 1
+        """Charging at least this much for a chunk also limits their number."""
+        self._key_chunks = {log_id: chunks for log_id, log in logs.items() if (chunks := key_chunks(log))}
+        self._parts: dict[tuple[bytes, int], list[_Part]] = {}
+        for name in sorted(carried):
+            if name.log_id in logs and not self._is_key_range(name.log_id, name.first_seq, name.last_seq):
+                for segment in index.covered_by(stores, logs[name.log_id].state, name):
+                    self._add_part(name, segment)
+
+    def fill(self, known: Sequence[Destination], others: Sequence[Destination], *, offer_keys: bool) -> None:
+        """Select the load. The needs of `others` rank below those of `known`, except in the two most urgent tiers."""
+        first, second = ([queues_by_tier(self._logs, each) for each in group] for group in (known, others))
+        stages: list[_Steps] = []
+        for tier in Tier:
+            destinations = first + second if tier <= Tier.UNSETTLED else first
+            stages.append(chain(self._add_key_chunks(tier, offer_keys), self._add_tier(tier, destinations)))
+        self._run_stages([*stages, *(self._add_tier(tier, second) for tier in Tier if tier > Tier.UNSETTLED)])
+
+    def _run_stages(self, stages: Sequence[_Steps]) -> None:
+        """Give each stage its share and then the remaining room. Keep the downloads in the order of the stages."""
+        stage_of: dict[ChunkName, int] = {}
+        for share in (TIER_SHARE, 1.0):
+            for number, stage in enumerate(stages):
+                reserved, earlier = self._room_bytes * (1 - share), len(self.downloads)
+                while self._room_bytes >= reserved and next(stage, None) is not None:
+                    pass
+                stage_of.update((chunk.name, number) for _, chunk in self.downloads[earlier:])
+        self.downloads.sort(key=lambda download: stage_of[download[1].name])
+
+    def _add_key_chunks(self, tier: Tier, offer: bool) -> _Steps:
+        for log_id, chunks in self._key_chunks.items():
+            log = self._logs[log_id]
+            for key_chunk in chunks:
+                own_tier = (
+                    Tier.SUSPECT if log.is_suspect else Tier.URGENT if key_chunk.is_urgent else Tier.CONFIGURATION
+                )
+                chunk = self._index.chunk_at(self._stores, log.state, key_chunk.segment) if own_tier is tier else None
+                if chunk is not None and (offer or chunk.name in self._carried) and self._select(tier, chunk):
+                    yield chunk.size_bytes
+
+    def _add_tier(self, tier: Tier, destinations: Sequence[dict[Tier, list[Queue]]]) -> _Steps:
+        return _fair_share(_fair_share(self._add_ranges(tier, queue) for queue in each[tier]) for each in destinations)
+
+    def _add_ranges(self, tier: Tier, queue: Queue) -> _Steps:
+        """Cover a queue's ranges with carried or new chunks, until one does not fit."""
+        for log, segment in queue:
+            seq = segment.first_seq
+            while seq <= segment.last_seq:
+                room_before = self._room_bytes
+                last_seq = self._cover(tier, log, Segment(segment.branch, seq, segment.last_seq))
+                if last_seq is None:
+                    self.leaves_unsettled |= tier is Tier.UNSETTLED
+                    return
+                if self._room_bytes != room_before:
+                    yield room_before - self._room_bytes
+                seq = last_seq + 1
+
+    def _cover(self, tier: Tier, log: LogSnapshot, segment: Segment) -> int | None:
+        """Select a chunk with the segment's first entry. Return the last seq covered, or None if there is no room."""
+        seq, parts = segment.first_seq, self._parts.get((log.state.log_id, segment.branch), [])
+        if covering := [part for part in parts if part.segment.first_seq <= seq <= part.segment.last_seq]:
+            part = max(covering, key=lambda part: (part.segment.last_seq, -part.segment.first_seq))
+            return part.segment.last_seq if self._keep(tier, log, part) else None
+        if self._room_bytes < self._cost_min:
+            return None
+        last_seq = min(
+            [segment.last_seq, *(part.segment.first_seq - 1 for part in parts if part.segment.first_seq > seq)]
+        )
+        chunk = self._new_chunk(log, Segment(segment.branch, seq, last_seq), parts)
+        if chunk is None:
+            return last_seq
+        name = chunk.name
+        if self._index.is_servable(name):
+            replaced = [
+                part for part in parts if name.first_seq <= part.segment.first_seq <= part.segment.last_seq < seq
+            ]
+            if not self._select(tier, chunk, [part.name for part in replaced]):
+                return None
+            self._add_part(name, Segment(segment.branch, name.first_seq, name.last_seq))
+        return name.last_seq
+
+    def _new_chunk(self, log: LogSnapshot, segment: Segment, parts: list[_Part]) -> Chunk | None:
+        """Return a chunk with the start of `segment`. It repeats short preceding chunks, so that few accumulate."""
+        first_seq, lowest = segment.first_seq, log.state.branches[segment.branch].from_seq
+        before = {part.segment.last_seq + 1: part.segment.first_seq for part in parts if part.name in self._stored}
+        while (start := before.get(first_seq)) is not None and start // CELL_ENTRIES == first_seq // CELL_ENTRIES:
+            if first_seq - start >= max(_SHORT_ENTRIES, 2 * (segment.last_seq + 1 - first_seq)):
+                break
+            first_seq = start
+
+        def chunk_from(seq: int) -> Chunk | None:
+            return self._index.chunk_at(self._stores, log.state, Segment(segment.branch, seq, segment.last_seq))
+
+        chunk = chunk_from(first_seq)
+        if chunk and first_seq > lowest and self._is_key_range(log.state.log_id, first_seq, chunk.name.last_seq):
+            chunk = chunk_from(first_seq - 1)  # The name must differ from the key chunk's.
+        return chunk_from(segment.first_seq) if chunk and chunk.name.last_seq < segment.first_seq else chunk
+
+    def _keep(self, tier: Tier, log: LogSnapshot, part: _Part) -> bool:
+        """Select a chunk that is on the phone. One that this device lacks is kept anyway, and is not charged."""
+        if part.name in self.selected or part.name not in self._stored:
+            return True
+        size = self._index.size_of(self._stores, log.state, self._index.covered_by(self._stores, log.state, part.name))
+        return self._select(tier, Chunk(part.name, size))
+
+    def _select(self, tier: Tier, chunk: Chunk, replaced: Collection[ChunkName] = ()) -> bool:
+        if chunk.name in self.selected:
+            return True
+        replaced = [name for name in replaced if name in self._stored]
+        cost, refund = max(chunk.size_bytes, self._cost_min), sum(self.selected.get(name, 0) for name in replaced)
+        if cost - refund > self._room_bytes:
+            return False
+        self._room_bytes -= cost - refund
+        self.selected[chunk.name] = cost
+        self.selected.update((name, 0) for name in replaced if name in self.selected)
+        self.replaced.update(replaced)
+        if chunk.name not in self._carried:
+            self.downloads.append((tier, chunk))
+        return True
+
+    def _add_part(self, name: ChunkName, segment: Segment) -> None:
+        self._parts.setdefault((name.log_id, segment.branch), []).append(_Part(name, segment))
+
+    def _is_key_range(self, log_id: bytes, first_seq: int, last_seq: int) -> bool:
+        return log_id in self._key_chunks and is_key_range(self._key_chunks[log_id], first_seq, last_seq)
+
+
+def _fair_share(queues: Iterable[_Steps]) -> _Steps:
+    """Interleave queues, always advancing the one that has taken the fewest bytes."""
+    heap = [(0, number, queue) for number, queue in enumerate(queues)]
+    while heap:
+        taken, number, queue = heap[0]
+        if (size := next(queue, None)) is None:
+            heapq.heappop(heap)
+        else:
+            heapq.heapreplace(heap, (taken + size, number, queue))
+            yield size

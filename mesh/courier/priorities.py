@@ -1,0 +1,128 @@
+"""The order in which the entries that a destination lacks should travel. No I/O.
+
+Every range of a log belongs to a :class:`Tier`. Within a tier, each author has a queue of ranges:
+
+* Unsettled money goes oldest first, because the ledger acknowledges a log from its beginning.
+* Everything else goes newest first: recent taps expose clones, and recent acknowledgements supersede older ones. The
+  destination stores such a range as a detached segment, which later visits extend backwards until the gap closes.
+* A node keeps only a few branches of a log. Once the destination has `DETACHED_MAX` detached segments, its gaps are
+  filled forwards, which needs no new branch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from enum import IntEnum, auto
+from functools import lru_cache
+from typing import Final, TypeAlias
+
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Lane, Role
+from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.courier.key_chunks import is_manager_log
+from mesh.courier.snapshot import LogSnapshot, Snapshot
+from mesh.courier.summaries import Destination
+from mesh.limits import BRANCHES_PER_LOG_MAX
+from mesh.replication.frontier import Segment
+from mesh.views.monitoring.priority_entries import KEY_KINDS, URGENT_KINDS
+
+CELL_ENTRIES: Final = 128
+"""No range crosses a multiple of this seq, so that different devices cut a log at the same places."""
+DETACHED_MAX: Final = BRANCHES_PER_LOG_MAX // 2
+
+Queue: TypeAlias = Iterator[tuple[LogSnapshot, Segment]]
+
+
+class Tier(IntEnum):
+    """The priority classes of a phone's load, most urgent first."""
+
+    URGENT = auto()
+    """Revocations, key rotations, and proofs of double spends and forks."""
+    UNSETTLED = auto()
+    CONFIGURATION = auto()
+    """Managers' control logs."""
+    TAPS = auto()
+    """Settled money."""
+    ACKNOWLEDGEMENTS = auto()
+    CONTROL = auto()
+    TELEMETRY = auto()
+    SUSPECT = auto()
+    """All logs of revoked and over-quota authors."""
+
+
+def queues_by_tier(logs: Snapshot, destination: Destination) -> dict[Tier, list[Queue]]:
+    """Return the queues of the ranges that the destination lacks, one per tier and author. They are lazy."""
+    grouped: dict[Tier, dict[int, list[LogSnapshot]]] = {tier: {} for tier in Tier}
+    for log_id, gaps in destination.missing.items():
+        log = logs[log_id]
+        tiers = [tier := _tier_of(log)]
+        if tier is Tier.TAPS and any(gap.last_seq > log.settled_seq for gap in gaps):
+            tiers.append(Tier.UNSETTLED)
+        if log.priority_entries and not log.is_suspect:
+            tiers.append(Tier.URGENT)
+        for tier in tiers:
+            grouped[tier].setdefault(log.author, []).append(log)
+    return {tier: [_queue(tier, own, destination) for own in authors.values()] for tier, authors in grouped.items()}
+
+
+def _tier_of(log: LogSnapshot) -> Tier:
+    genesis = log.state.genesis
+    if log.is_suspect:
+        return Tier.SUSPECT
+    if genesis.lane is not Lane.CONTROL:
+        return Tier.TAPS if genesis.lane is Lane.MONEY else Tier.TELEMETRY
+    # A gateway of an older release writes its acknowledgements to its only control log.
+    is_older_gateway = Role.GATEWAY in genesis.certificate.roles and not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
+    if is_older_gateway or is_acknowledgement_log(genesis):
+        return Tier.ACKNOWLEDGEMENTS
+    return Tier.CONFIGURATION if is_manager_log(genesis) else Tier.CONTROL
+
+
+def _queue(tier: Tier, logs: list[LogSnapshot], destination: Destination) -> Queue:
+    for log in sorted(logs, key=lambda log: _opened_ms(log.state.genesis.entry), reverse=tier is not Tier.UNSETTLED):
+        gaps, room = destination.missing[log.state.log_id], DETACHED_MAX - destination.detached[log.state.log_id]
+        for segment in _ordered_ranges(tier, log, sorted(gaps, key=lambda gap: -gap.last_seq), room):
+            yield log, segment
+
+
+def _ordered_ranges(tier: Tier, log: LogSnapshot, gaps: list[Segment], room: int) -> Iterator[Segment]:
+    """Order a log's ranges. `gaps` is newest first, and the destination has `room` for more detached segments."""
+    if tier is Tier.URGENT:
+        return _cells(_urgent_ranges(log, gaps, room))
+    if tier is Tier.UNSETTLED:
+        return _cells(Segment(gap.branch, max(gap.first_seq, log.settled_seq + 1), gap.last_seq) for gap in gaps[::-1])
+    if tier is Tier.TAPS:
+        gaps = [Segment(gap.branch, gap.first_seq, min(gap.last_seq, log.settled_seq)) for gap in gaps]
+    return _cells(gaps, backwards=room > 0)
+
+
+def _urgent_ranges(log: LogSnapshot, gaps: list[Segment], room: int) -> Iterator[Segment]:
+    """Yield ranges that have urgent entries, newest first. Nearby entries share a range, to save detached segments."""
+    kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.state.genesis) else URGENT_KINDS  # Key chunks have the rest.
+    seqs = [entry.seq for entry in log.priority_entries if entry.kind in kinds]
+    for gap in gaps:
+        ranges = [[gap.first_seq, gap.first_seq - 1]]
+        for seq in (seq for seq in seqs if gap.first_seq <= seq <= gap.last_seq):
+            if seq - ranges[-1][1] <= CELL_ENTRIES:
+                ranges[-1][1] = seq
+            else:
+                ranges.append([seq, seq])
+        for first, last in reversed(ranges):
+            if first == gap.first_seq or (room := room - 1) >= 0:
+                yield Segment(gap.branch, first, last)
+
+
+def _cells(segments: Iterable[Segment], *, backwards: bool = False) -> Iterator[Segment]:
+    """Split each segment at the multiples of `CELL_ENTRIES`. Empty segments are skipped."""
+    for segment in segments:
+        if segment.first_seq <= segment.last_seq:
+            starts = range(segment.first_seq - segment.first_seq % CELL_ENTRIES, segment.last_seq + 1, CELL_ENTRIES)
+            for start in reversed(starts) if backwards else starts:
+                last_seq = min(start + CELL_ENTRIES - 1, segment.last_seq)
+                yield Segment(segment.branch, max(start, segment.first_seq), last_seq)
+
+
+@lru_cache(maxsize=8192)
+def _opened_ms(genesis_entry: bytes) -> int:
+    """Return when a log was opened. The time is only compared with those of the same author's other logs."""
+    return decode_entry(genesis_entry).time_ms

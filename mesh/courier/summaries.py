@@ -1,0 +1,115 @@
+"""Frontier summaries, through which a phone tells a device what the devices on its route lack. No I/O.
+
+A summary lists the ranges that a device stores, as one chunk name per line. It is neither encrypted nor signed: chunk
+names are public, and a summary affects only what is offered to the phone that presents it. A stale or forged summary
+is therefore no worse than a phone that leaves chunks out.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.courier.chunk_index import ChunkIndex, Stores
+from mesh.courier.parcels import TIP_BYTES, BadParcel, ChunkName, parse_chunk_name
+from mesh.courier.snapshot import Snapshot
+from mesh.replication.frontier import Branch, Segment
+
+SUMMARY_BYTES_MAX: Final = 1024 * 1024
+"""Room for about 17,000 ranges. Logs that do not fit appear to be missing."""
+SUMMARIES_PER_PHONE_MAX: Final = 32
+_CACHE_BYTES_MAX: Final = SUMMARIES_PER_PHONE_MAX * SUMMARY_BYTES_MAX
+_CACHE_ITEMS_MAX: Final = 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """A device's summary as a phone presents it. `text` is None until the phone has uploaded it."""
+
+    zone: str
+    text: bytes | None
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """What another device lacks of this device's logs."""
+
+    missing: dict[bytes, list[Segment]] = field(default_factory=dict)
+    """By log id. Each list is ascending within a branch."""
+    detached: Counter[bytes] = field(default_factory=Counter)
+    """The number of detached segments that the device has of each log."""
+
+
+class Frontiers:
+    """Compares summaries with the logs of one snapshot."""
+
+    def __init__(self, logs: Snapshot) -> None:
+        self._logs = logs
+        self._own = {
+            str(_range_name(log_id, branch)).encode("ascii"): (log_id, branch)
+            for log_id, log in logs.items()
+            for branch in log.state.branches.values()
+        }
+
+    def summary(self) -> bytes:
+        """Return this device's summary."""
+        text = b"".join(line + b"\n" for line in self._own)
+        return text[: text.rfind(b"\n", 0, SUMMARY_BYTES_MAX) + 1]
+
+    def compare(self, text: bytes, index: ChunkIndex, stores: Stores) -> Destination:
+        """Return what the device with this summary lacks. Malformed lines are ignored."""
+        lines, destination = set(text.split()), Destination()
+        # Most logs are complete on both devices, and need no parsing.
+        differing = {log_id for line, (log_id, _) in self._own.items() if line not in lines}
+        prefixes = {log_id.hex().encode("ascii") for log_id in differing}
+        covered: dict[bytes, list[Segment]] = {}
+        for name in _parse_lines(line for line in lines if line.partition(b".")[0] in prefixes):
+            covered.setdefault(name.log_id, []).extend(index.covered_by(stores, self._logs[name.log_id].state, name))
+            destination.detached[name.log_id] += name.first_seq > 0
+        for log_id in sorted(differing):
+            branches = self._logs[log_id].state.branches.values()
+            if gaps := [gap for branch in branches for gap in _gaps(branch, covered.get(log_id, ()))]:
+                destination.missing[log_id] = gaps
+        return destination
+
+
+class SummaryCache:
+    """The summaries that phones have uploaded, by the random ids that they chose. The least recently used go first."""
+
+    def __init__(self) -> None:
+        self._texts: dict[str, bytes] = {}
+        self._size_bytes = 0
+
+    def get(self, summary_id: str) -> bytes | None:
+        if summary_id in self._texts:
+            self._texts[summary_id] = self._texts.pop(summary_id)
+        return self._texts.get(summary_id)
+
+    def put(self, summary_id: str, text: bytes) -> None:
+        self._size_bytes += len(text) - len(self._texts.pop(summary_id, b""))
+        self._texts[summary_id] = text
+        while self._size_bytes > _CACHE_BYTES_MAX or len(self._texts) > _CACHE_ITEMS_MAX:
+            self._size_bytes -= len(self._texts.pop(next(iter(self._texts))))
+
+
+def _range_name(log_id: bytes, branch: Branch) -> ChunkName:
+    return ChunkName(log_id, 0 if branch.attached else branch.from_seq, branch.head.seq, branch.head.id[:TIP_BYTES])
+
+
+def _parse_lines(lines: Iterable[bytes]) -> Iterator[ChunkName]:
+    for line in lines:
+        with suppress(BadParcel):
+            yield parse_chunk_name(line.decode("latin-1"))
+
+
+def _gaps(branch: Branch, covered: Iterable[Segment]) -> Iterator[Segment]:
+    seq = branch.from_seq
+    for first, last in sorted((part.first_seq, part.last_seq) for part in covered if part.branch == branch.number):
+        if seq < first:
+            yield Segment(branch.number, seq, first - 1)
+        seq = max(seq, last + 1)
+    if seq <= branch.head.seq:
+        yield Segment(branch.number, seq, branch.head.seq)

@@ -1,0 +1,233 @@
+"""A phone's load stays within its budget, follows the priorities, and brings a distant zone up to date."""
+
+from dataclasses import replace
+
+import pytest
+
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
+from mesh.core.issuance import issue_device
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier import exchange
+from mesh.courier.keyring import Keyring
+from mesh.courier.parcels import parse_chunk_name
+from mesh.courier.priorities import CELL_ENTRIES
+from mesh.limits import BRANCHES_PER_LOG_MAX
+from mesh.replication.events import BatchImported
+from mesh.shell.office.authority import open_authority
+from mesh.shell.storage.store import BatchStore
+from tests.couriers import CASH_SALE, Office, Phone, ReleasedPhone
+from tests.factory import LogWriter, Venue
+
+BUDGET = 200_000
+UNKNOWN_KIND = 999
+
+
+class Site:
+    """Running devices in separate zones, and authors whose logs a test writes."""
+
+    def __init__(self, office, places):
+        self.near, self.far, self.third = places
+        self.settled = {}
+        self._authority, self._keys = open_authority(office.directory / "authority"), Venue()
+        for place in places:
+            place.device.views.receipts.safe_seq = lambda log_id: self.settled.get(log_id, -1)
+
+    def log(self, name, count, *, role=Role.READER, lane=Lane.MONEY, settled=True, body=bytes(100)):
+        """Return a log with `count` entries after its genesis, which `near` stores."""
+        author = self._keys.device(name, role)
+        fields = {key: getattr(author.certificate, key) for key in ("name", "link_key", "log_key", "roles", "serial")}
+        certificate = issue_device(self._authority.key, self._authority.root, **fields)
+        log = LogWriter(replace(author, certificate=certificate), lane)
+        self.grow(log, count, settled=settled, body=body)
+        return log
+
+    def grow(self, log, count, *, settled=True, body=bytes(100)):
+        for _ in range(count):
+            log.append(*((UNKNOWN_KIND, body) if settled else (Kind.SALE, CASH_SALE)))
+        if settled:
+            self.settled[log.log_id] = log.head_seq
+        store(self.near, log, log.head_seq - count)
+
+
+def store(place, log, first_seq=0):
+    genesis = parse_genesis(log.entries[0], place.device.root)
+    for log_id, count, blob in log.runs(first_seq):
+        place.device.post(BatchImported(genesis, validate_batch(log_id, split_batch(count, blob))))
+
+
+def has_entry(place, log, seq):
+    known = place.device.node.frontier.logs.get(log.log_id)
+    return known is not None and any(branch.from_seq <= seq <= branch.head.seq for branch in known.branches.values())
+
+
+def has_all(place, *logs):
+    return all(place.has((log.log_id, log.head_seq)) for log in logs)
+
+
+def logs_of(offers):
+    """Return the ids of the offers' logs, in the order of their first appearance."""
+    return list(dict.fromkeys(parse_chunk_name(offer["name"]).log_id for offer in offers))
+
+
+def held_bytes(phone):
+    return sum(map(len, phone.parcels.values()))
+
+
+@pytest.fixture
+async def site(tmp_path):
+    office = await Office(tmp_path / "event").create("near", "far", "third")
+    async with office.running("near") as near, office.running("far") as far, office.running("third") as third:
+        yield Site(office, (near, far, third))
+
+
+async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
+    gateway = site.log("gateway", 300, role=Role.GATEWAY, lane=Lane.CONTROL)
+    gateway.append(Kind.DOUBLE_SPEND, b"proof")
+    site.grow(gateway, 700)
+    taps = site.log("bar", 1500)
+    site.log("bar", 500, lane=Lane.TELEMETRY)
+    little, much = site.log("kiosk", 1, settled=False), site.log("stage", 3, settled=False)
+    phone = Phone(budget=BUDGET)
+    await phone.visit(site.near, site.far)
+
+    offers = list(phone.offers.values())
+    assert sum(offer["bytes"] for offer in offers) <= BUDGET and held_bytes(phone) > 0.8 * BUDGET
+    assert all(len(phone.parcels[name]) <= phone.offers[name]["bytes"] for name in phone.parcels)
+    assert [offer["urgent"] for offer in offers[:2]] == [True, False]
+    assert logs_of(offers[:3]) == [gateway.log_id, much.log_id, little.log_id]
+    assert [log for log in logs_of(offers[3:]) if log in site.settled][:2] == [taps.log_id, gateway.log_id]
+    assert has_all(site.far, little, much) and not has_entry(site.far, taps, 1) and not has_entry(site.far, gateway, 1)
+    assert all(has_entry(site.far, log, seq) for log, seq in ((gateway, 301), (gateway, 1001), (taps, 1500)))
+
+
+async def test_zone_far_behind_converges_while_new_taps_go_first(site):
+    logs = [site.log(f"bar {number}", 1500) for number in range(3)]
+    logs.append(site.log("gateway", 500, role=Role.GATEWAY, lane=Lane.CONTROL))
+    phone = Phone(budget=2 * BUDGET)
+    await phone.visit(site.third)  # Its summary stays stale, and must not take the whole budget.
+    for trips in range(1, 12):
+        for log in logs:
+            site.grow(log, 5)
+        sale = await site.far.sell()
+        await phone.visit(site.far, site.near)
+        assert site.near.has(sale) and held_bytes(phone) <= 2 * BUDGET
+        await phone.visit(site.far)
+        assert all(has_entry(site.far, log, log.head_seq) for log in logs)
+        if has_all(site.far, *logs):
+            assert trips > 2
+            break
+    assert site.far.device.node.frontier.digest() == site.near.device.node.frontier.digest()
+
+
+@pytest.mark.full
+async def test_gaps_close_in_a_log_that_has_no_room_for_another_segment(site):
+    log, phone = site.log("bar", 1200), Phone(budget=BUDGET)
+    genesis = parse_genesis(log.entries[0], site.far.device.root)
+    for seq in range(50, 50 * BRANCHES_PER_LOG_MAX, 50):
+        site.far.device.post(BatchImported(genesis, validate_batch(log.log_id, log.entries[seq : seq + 1])))
+    assert len(site.far.device.node.frontier.logs[log.log_id].branches) == BRANCHES_PER_LOG_MAX
+    await phone.visit(site.far, site.near, site.far, site.near, site.far)
+    assert has_all(site.far, log)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("extra", [0, 200])
+async def test_fork_that_is_larger_than_the_budget_reaches_both_zones(site, extra):
+    log = site.log("bar", 10)
+    rival = log.fork()
+    site.grow(log, 900)
+    for _ in range(900 + extra):
+        rival.append(UNKNOWN_KIND, bytes(101))
+    site.settled[log.log_id] = rival.head_seq
+    store(site.far, rival)
+    phone = Phone(budget=BUDGET)
+    await phone.visit(*[site.near, site.far] * 5)
+    for place in (site.near, site.far):
+        assert place.device.node.untrusted_from[log.log_id] == 11
+        assert {head.id for head in place.device.node.frontier.logs[log.log_id].heads()} == {log.head_id, rival.head_id}
+
+
+@pytest.mark.full
+async def test_large_entries_of_one_author_do_not_displace_other_sales(site):
+    flood = site.log("stolen", 100, body=bytes(30_000))
+    site.settled.pop(flood.log_id)
+    sales, phone = site.log("bar", 300, settled=False), Phone(budget=1_000_000)
+    assert (await phone.exchange(site.near))["left_behind"]
+    await phone.visit(site.far)
+    assert has_all(site.far, sales) and has_entry(site.far, flood, 1) and not has_all(site.far, flood)
+
+
+@pytest.mark.full
+async def test_visit_reads_the_budget_and_then_only_what_is_new(site, monkeypatch):
+    log, phone, read = site.log("bar", 4000), Phone(budget=BUDGET), []
+    read_batch = BatchStore.read_batch
+
+    def counting(self, log_id, segment):
+        read.append(segment.last_seq - segment.first_seq + 1)
+        return read_batch(self, log_id, segment)
+
+    monkeypatch.setattr(BatchStore, "read_batch", counting)
+    await site.near.request("POST", "/carry", b'{"phone": "0000000000000000", "names": [], "budget": %d}' % BUDGET)
+    assert 0 < sum(read) < 2000
+    await phone.visit(site.near)
+    read.clear()
+    site.grow(log, 1)
+    await phone.visit(site.near)
+    assert len(phone.downloaded) == 1 and sum(read) < 3 * CELL_ENTRIES
+
+
+@pytest.mark.full
+async def test_phone_that_stays_at_a_bar_keeps_few_chunks_and_counts_each_sale_once(site):
+    log, phone = site.log("bar", 0, settled=False), Phone()
+    for _ in range(30):
+        site.grow(log, 7, settled=False)
+        await phone.visit(site.near)
+    await phone.visit(site.near)
+    assert len(phone.names_of(log.log_id)) <= 5
+    assert sum(phone.offers[name]["minor"] for name in phone.parcels) == 210 * 500
+
+
+@pytest.mark.full
+async def test_released_page_gets_every_round(site, monkeypatch):
+    monkeypatch.setattr(exchange, "ROUND_BYTES_MAX", 50_000)
+    log, phone = site.log("bar", 1000), ReleasedPhone()
+    assert (await phone.exchange(site.near))["more"]
+    await phone.visit(site.near, site.far)
+    assert has_all(site.far, log)
+
+
+@pytest.mark.full
+async def test_useless_summary_costs_only_priority(site):
+    log, phone = site.log("bar", 20, settled=False), Phone()
+    await phone.visit(site.far, site.third)
+    phone.summaries["far"].text = (await site.near.request("GET", "/summary"))[1]
+    phone.summaries["third"].text = b"\xff\n" + log.log_id.hex().encode() + b".9.1.x\n"
+    await phone.visit(site.near, site.far)
+    assert has_all(site.far, log)
+
+
+@pytest.mark.full
+async def test_chunk_with_a_bad_signature_is_offered_only_once(site):
+    log, phone = site.log("bar", CELL_ENTRIES - 2), Phone()
+    log.append_forged(UNKNOWN_KIND, b"")
+    site.grow(log, 5)
+    await phone.visit(site.near)
+    assert [parse_chunk_name(name).first_seq for name in phone.names_of(log.log_id)] == [CELL_ENTRIES]
+    assert not (await phone.exchange(site.near))["take"]
+
+
+@pytest.mark.full
+async def test_long_key_distribution_travels_as_key_chunks_and_as_ordinary_ones(site, monkeypatch):
+    log, phone = site.log("office 2", 0, role=Role.MANAGER, lane=Lane.CONTROL), Phone()
+    for _ in range(30):
+        log.append(Kind.BUNDLE_KEY, bytes(27_000))
+    store(site.near, log)
+    monkeypatch.setattr(Keyring, "has_rotated", True)
+    await phone.visit(site.near)
+    for urgent, first_seq in ((True, 1), (False, 0)):
+        names = [
+            parse_chunk_name(name) for name in phone.names_of(log.log_id) if phone.offers[name]["urgent"] is urgent
+        ]
+        assert {seq for name in names for seq in range(name.first_seq, name.last_seq + 1)} == set(range(first_seq, 31))
+    plan = await phone.exchange(site.near)
+    assert not plan["take"] and not plan["drop"]
