@@ -150,6 +150,10 @@ class Phone(ReleasedPhone):
         self.summaries.pop(here["place"], None)
         listed = [{"id": summary.id, "zone": summary.zone} for summary in reversed(self.summaries.values())]
         plan = await super().exchange(place, summaries=listed, budget=self.budget)
+        for name in (
+            name for offer in plan["take"] if offer["name"] in self.parcels for name in offer.get("replaces", ())
+        ):
+            self.parcels.pop(name, None)
         for summary in self.summaries.values():
             if summary.id in plan.get("want_summaries", ()):
                 await place.request("POST", f"/summary/{summary.id}", summary.text)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -54,6 +54,8 @@ class Offer:
     money: MoneyAtRisk
     is_urgent: bool
     is_open: bool
+    replaces: Sequence[ChunkName]
+    """Shorter chunks that the phone can delete once it has this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +83,10 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     # Until all summaries have arrived, the device cannot tell which of the less urgent chunks are needed.
     is_informed = all(summary.text is not None for summary in phone.summaries)
     downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.UNSETTLED]
-    unneeded = stored - load.selected.keys() - load.replaced if is_informed and device.can_encrypt else set()
+    unneeded = stored - load.selected.keys() if is_informed and device.can_encrypt else set()
     kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
-    take = _offer_first_round(logs, downloads, index, stores)
+    take = _offer_first_round(logs, downloads, load.replaces, index, stores)
     return VisitPlan(
         # Key chunks usually begin at seq 1, and unlock the others. Any other order costs one more round.
         want=sorted(
@@ -117,7 +119,11 @@ def _destinations(
 
 
 def _offer_first_round(
-    logs: Snapshot, downloads: list[tuple[Tier, Chunk]], index: ChunkIndex, stores: Stores
+    logs: Snapshot,
+    downloads: list[tuple[Tier, Chunk]],
+    replaces: Mapping[ChunkName, Sequence[ChunkName]],
+    index: ChunkIndex,
+    stores: Stores,
 ) -> list[Offer]:
     """Describe the first downloads. Unsettled money starts with the log that has the most."""
     offers: list[Offer] = []
@@ -130,7 +136,7 @@ def _offer_first_round(
         log = logs[chunk.name.log_id].state
         money = sum_money_at_risk((index.read(stores, log, chunk.name) or ()) if log.genesis.lane is Lane.MONEY else ())
         is_open = money.has_money and not is_settled(logs, chunk.name)
-        offers.append(Offer(chunk, money, tier is Tier.URGENT, is_open))
+        offers.append(Offer(chunk, money, tier is Tier.URGENT, is_open, replaces[chunk.name]))
         if tier is Tier.UNSETTLED and is_open:
             open_minor[log.log_id] += money.amount_minor
     return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))

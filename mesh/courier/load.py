@@ -13,6 +13,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias
 
@@ -59,8 +60,8 @@ class Load:
         """The bytes charged for each chunk of the load."""
         self.downloads: list[tuple[Tier, Chunk]] = []
         """The selected chunks that the phone lacks, in download order."""
-        self.replaced: set[ChunkName] = set()
-        """Carried chunks that are only needed until a longer chunk has been downloaded."""
+        self.replaces: dict[ChunkName, list[ChunkName]] = {}
+        """The carried chunks that each download makes redundant."""
         self.leaves_unsettled = False
         """True if unsettled money did not fit."""
         self._logs, self._index, self._stores = logs, index, stores
@@ -156,13 +157,11 @@ class Load:
                 break
             first_seq = start
 
-        def chunk_from(seq: int) -> Chunk | None:
-            return self._index.chunk_at(self._stores, log.state, Segment(segment.branch, seq, segment.last_seq))
-
-        chunk = chunk_from(first_seq)
+        read = partial(self._index.chunk_at, self._stores, log.state)
+        chunk = read(Segment(segment.branch, first_seq, segment.last_seq))
         if chunk and first_seq > lowest and self._is_key_range(log.state.log_id, first_seq, chunk.name.last_seq):
-            chunk = chunk_from(first_seq - 1)  # The name must differ from the key chunk's.
-        return chunk_from(segment.first_seq) if chunk and chunk.name.last_seq < segment.first_seq else chunk
+            chunk = read(Segment(segment.branch, first_seq - 1, segment.first_seq))  # Avoid the key chunk's name.
+        return read(segment) if chunk and chunk.name.last_seq < segment.first_seq else chunk
 
     def _keep(self, tier: Tier, log: LogSnapshot, part: _Part) -> bool:
         """Select a chunk that is on the phone. One that this device lacks is kept anyway, and is not charged."""
@@ -180,9 +179,9 @@ class Load:
             return False
         self._room_bytes -= cost - refund
         self.selected[chunk.name] = cost
-        self.selected.update((name, 0) for name in replaced if name in self.selected)
-        self.replaced.update(replaced)
+        self.selected.update(dict.fromkeys(replaced, 0))
         if chunk.name not in self._carried:
+            self.replaces[chunk.name] = replaced
             self.downloads.append((tier, chunk))
         return True
 

@@ -251,6 +251,7 @@ def _describe_offer(offer: Offer, logs: Snapshot) -> dict[str, Json]:
         "since": offer.money.oldest_ms,
         "open": offer.is_open,
         "urgent": offer.is_urgent,
+        "replaces": [str(replaced) for replaced in offer.replaces],
     }
 
 

@@ -278,6 +278,8 @@ class SimPhone:
             self._world.on_batch_sent(server.process.name, self.name, name.log_id, name.last_seq, 0)
             is_unsettled = offer.money.has_money and not server.is_settled(name)
             self._chunks[name] = CarriedChunk(encrypted, offer, is_unsettled)
+            for replaced in offer.replaces:
+                self._chunks.pop(replaced, None)
 
     def _round_trip_s(self) -> float:
         return 2 * self._rng.uniform(*self._world.scenario.network.latency_ms) / 1000

@@ -182,7 +182,6 @@ async def test_phone_that_stays_at_a_bar_keeps_few_chunks_and_counts_each_sale_o
     for _ in range(30):
         site.grow(log, 7, settled=False)
         await phone.visit(site.near)
-    await phone.visit(site.near)
     assert len(phone.names_of(log.log_id)) <= 5
     assert sum(phone.offers[name]["minor"] for name in phone.parcels) == 210 * 500
 
