@@ -25,7 +25,8 @@ from mesh.views.device_views import DeviceViews
 
 BULK_FACTOR: Final = 125
 """While entries pour in, checkpoints are this many times rarer, because each would rewrite most wristbands."""
-_SETTLE_S: Final = 1.0
+SETTLE_S: Final = 1.0
+"""Entries pour in if a checkpoint's worth of them arrives within this time."""
 _RETRY_S: Final = 60.0
 _STEPS_PER_THREAD_CALL: Final = 16
 
@@ -87,7 +88,7 @@ class Checkpointer:
         before = -math.inf
         while before + self._interval <= self._coverage.uncovered < self._interval * BULK_FACTOR:
             before = self._coverage.uncovered
-            await trio.sleep(_SETTLE_S)
+            await trio.sleep(SETTLE_S)
 
     def _begin(self) -> Generator[bool]:
         self.begun += 1
