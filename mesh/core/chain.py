@@ -48,8 +48,8 @@ Fields: TypeAlias = tuple[int, bytes, int, bytes, int, int, bytes]
 """An entry's (version, log_id, seq, prev, time_ms, kind, body). At run time this is the decoder's list."""
 
 NONCE_BYTES: Final = 16
-_PAYLOAD_HEADER: Final = 0x87
-"""CBOR array of seven."""
+_PAYLOAD_FIXED_BYTES: Final = 1 + 1 + 1 + 2 + ID_BYTES
+"""The array header, the version, the header of the log id, and prev."""
 
 
 class WrongLog(PeerError):
@@ -210,12 +210,7 @@ def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | No
     Pass the input of :func:`split_batch` as `received` to cache it.
     """
     payloads = [entry[:-SIGNATURE_BYTES] for entry in entries]
-    decoded = codec.decode_all_unchecked(payloads)
-    for entry_fields in decoded:
-        check_fields(entry_fields)
-    fields = cast("list[Fields]", decoded)
-    if not codec.are_canonical(fields, payloads, _PAYLOAD_HEADER):
-        raise codec.NotCanonical("an entry is not the deterministic CBOR encoding of its fields (RFC 8949, 4.2.1)")
+    fields = _decode_payloads(payloads)
     sha256 = hashlib.sha256
     ids = [sha256(entry).digest() for entry in entries]
     seq, prev = fields[0][2], fields[0][3]
@@ -229,6 +224,25 @@ def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | No
         seq += 1
         prev = identifier
     return EntryBatch(log_id, entries, fields, ids, received)
+
+
+def _decode_payloads(payloads: Sequence[bytes]) -> list[Fields]:
+    """Apply rule 2 with a single call of the decoder, which is the largest cost of receiving a batch.
+
+    The deterministic encoding of these fields is shorter than any other. So if each payload has exactly that length,
+    each is deterministic, and the decoder cannot have read beyond the end of one of them.
+    """
+    decoded = cast("list[Fields]", codec.decode_unchecked(codec.array_header(len(payloads)) + b"".join(payloads)))
+    head = codec.HEAD_BYTES_BY_BITS
+    for fields, payload in zip(decoded, payloads, strict=True):
+        check_fields(fields)
+        _, log_id, seq, _, time_ms, kind, body = fields
+        size = _PAYLOAD_FIXED_BYTES + len(log_id) + len(body)
+        for argument in (seq, time_ms, kind, len(body)):
+            size += 1 if argument < 24 else head[argument.bit_length()]
+        if size != len(payload):
+            raise codec.NotCanonical("an entry is not the deterministic CBOR encoding of its fields (RFC 8949, 4.2.1)")
+    return decoded
 
 
 def verify_tip(run: EntryBatch, log_key: bytes) -> None:

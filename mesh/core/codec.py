@@ -19,6 +19,8 @@ from mesh.limits import CBOR_DEPTH_MAX
 
 Value: TypeAlias = "int | bytes | str | bool | None | Sequence[Value]"
 
+HEAD_BYTES_BY_BITS: Final = (2,) * 9 + (3,) * 8 + (5,) * 16 + (9,) * 32
+"""The size of the shortest head for an integer or length of 24 or more, by its bit length. Smaller ones take a byte."""
 _SCALARS: Final = frozenset({int, bytes, str, bool, type(None)})
 
 

@@ -420,7 +420,7 @@ class Node:
         self._fetches.on_batch(link_id, log_id, now, batch)
         stored = sum(len(effect.run.ids) for effect in effects[before:] if isinstance(effect, events.Accepted))
         self._backlog.on_delivered(link.peer.serial, stored, now)
-        self._plumtree.on_batch(link_id, batch, message.hops, effects, is_new=is_new)
+        self._plumtree.on_batch(link_id, batch, message.hops, now, effects, is_new=is_new)
 
     def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis | None:
         """Return the genesis of an unknown log, or None if it was refused and is no longer in memory."""
@@ -438,7 +438,7 @@ class Node:
                 self._plumtree.send_want(fetch.link, fetch.log_id, fetch.target, effects)
                 self._timer_at = min(self._timer_at, now + WANT_RETRY_S)
         if self._trees.orphaned:
-            self._plumtree.repair(effects)
+            self._plumtree.repair(now, effects)
 
     def _send_announcements(self, now: float, effects: list[Effect]) -> None:
         if self._ingester.new_heads:

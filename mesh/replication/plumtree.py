@@ -26,6 +26,10 @@ from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
 
 PUSHED_BYTES_MAX: Final = 4 * 1024
 """Batches up to this size are relayed from memory. Larger ones are read from the store when the link is ready."""
+IDLE_LOG_S: Final = 900.0
+"""The tree of a log that has been silent for this long is not repaired. Most logs are closed for good, and grafting
+them all would make every lost link cost more as the event goes on. Lazy push still delivers a later entry.
+"""
 
 
 class Plumtree:
@@ -46,6 +50,7 @@ class Plumtree:
         self._announcer = announcer
         self._signed_tips: set[bytes] = set()
         """Ids of the batch tips whose signatures were verified during the current event."""
+        self._delivered_at: dict[bytes, float] = {}
 
     # -- As a child ------------------------------------------------------------------------------------------------
 
@@ -83,9 +88,12 @@ class Plumtree:
                 Send(link_id, encode_message(announce)) for announce in self._announcer.build_announcements(shortcuts)
             ]
 
-    def on_batch(self, link_id: int, batch: EntryBatch, hops: int, effects: list[Effect], *, is_new: bool) -> None:
+    def on_batch(
+        self, link_id: int, batch: EntryBatch, hops: int, now: float, effects: list[Effect], *, is_new: bool
+    ) -> None:
         """Update the log's tree after a delivery, and prune the link that has become redundant."""
         log, link = self._frontier.logs[batch.log_id], self._links[link_id]
+        self._delivered_at[log.log_id] = now
         from_author = log.genesis.certificate.log_key == link.peer.log_key
         self._trees.record_hops(link_id, log.log_id, 0 if from_author else hops)
         # A batch on a pruned link was sent before our prune arrived, and must not change the parent.
@@ -96,10 +104,11 @@ class Plumtree:
             if redundant is not None:
                 self._prune(redundant, log.log_id, effects)
 
-    def repair(self, effects: list[Effect]) -> None:
+    def repair(self, now: float, effects: list[Effect]) -> None:
         """Replace the parents whose links have gone down."""
         for log_id in self._trees.take_orphaned():
-            self._find_parent(log_id, effects, may_reverse=True)
+            if now < self._delivered_at.get(log_id, now) + IDLE_LOG_S:
+                self._find_parent(log_id, effects, may_reverse=True)
 
     def _find_parent(self, log_id: bytes, effects: list[Effect], *, may_reverse: bool) -> None:
         """Graft onto the peer nearest to the author, without waiting until an entry is missed.

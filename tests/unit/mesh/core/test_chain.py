@@ -152,6 +152,22 @@ def test_padding_one_entry_and_shortening_another_is_never_canonical(data):
         chain.validate_batch(LOG.log_id, entries)
 
 
+@pytest.mark.parametrize("number", [0, 23, 24, 255, 256, 32_767, 65_535, 65_536, 2**32 - 1, 2**32, 2**53])
+def test_only_the_shortest_head_of_each_field_is_accepted(number):
+    seq, kind, body = max(1, min(number, 2**32 - 1)), min(number, 65_535), bytes(min(number, 32_768))
+    values = [1, bytes(16), seq, bytes(32), number, kind, body]
+    items = [encode(value) for value in values]
+    assert chain.validate_batch(bytes(16), [b"\x87" + b"".join(items) + bytes(64)]).fields == [values]
+    for index, value in enumerate(values):
+        major, argument, content = (0x40, len(value), value) if isinstance(value, bytes) else (0, value, b"")
+        heads = [bytes([major + 24 + n]) + argument.to_bytes(2**n) for n in range(4) if argument < 256 ** (2**n)]
+        for item in {head + content for head in heads} - {items[index]}:
+            with pytest.raises(NotCanonical):
+                chain.validate_batch(
+                    bytes(16), [b"\x87" + b"".join([*items[:index], item, *items[index + 1 :]]) + bytes(64)]
+                )
+
+
 def test_trailing_byte_is_detected():
     for at in range(5):
         with pytest.raises(NotCanonical):

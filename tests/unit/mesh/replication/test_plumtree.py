@@ -9,7 +9,7 @@ from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.events import Accepted, LinkDown, Note, ReadBack, ReadBackDone, Revoked, Serve
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Frontier, LogSummary, Segment
 from mesh.replication.messages import Announce, BucketLogs, Digest, FrontierPart, Missing, Prune, Want
-from mesh.replication.plumtree import PUSHED_BYTES_MAX
+from mesh.replication.plumtree import IDLE_LOG_S, PUSHED_BYTES_MAX
 from tests.factory import LogWriter
 from tests.one_node import KIND, OneNode, SentMessage, at, run_of, taken, written
 from tests.pieces import forked, proof_of
@@ -215,6 +215,14 @@ def test_lost_parent_is_replaced_by_the_most_advanced_peer():
     assert bar.does(LinkDown(5)) == [SentMessage(2, want(log, at(log, 0), 3, 0))]
     assert bar.does(LinkDown(2)) == [SentMessage(4, want(log, at(log), 3))], "it advertised no head"
     assert bar.does(LinkDown(4)) == []
+
+
+def test_tree_of_an_idle_log_is_not_repaired_but_its_next_entry_is_fetched():
+    bar, log = with_parent((OTHER, 3))
+    bar.now += IDLE_LOG_S
+    assert bar.does(LinkDown(1)) == []
+    log.append(KIND, b"after a quiet hour")
+    assert bar.hears(2, announce(log)) == [SentMessage(2, want(log, at(log), 3, 0))]
 
 
 def test_parent_that_goes_down_is_replaced_by_the_peer_nearest_to_the_author():
