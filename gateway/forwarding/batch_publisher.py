@@ -73,7 +73,10 @@ class BatchPublisher:
         self._schedule = BatchSchedule()
 
     async def publish(self, acks: Sequence[bytes]) -> int:
-        """Take new, verified acknowledgements and publish whatever is due. Return the number of logs published."""
+        """Take new, verified acknowledgements and publish whatever is due.
+
+        Return the number of acknowledgements that are now in the mesh, even if another gateway was faster.
+        """
         published = 0
         for data in acks:
             ack = decode_acknowledgement(data)
@@ -116,7 +119,7 @@ class BatchPublisher:
         self._schedule.charge(view.batch_count - self._batches_seen, self._now())
         self._batches_seen = view.batch_count
         with self._views.changing:
-            self._schedule.discard_covered(self._is_covered)
+            covered = sum(log_id in self._withheld for log_id in self._schedule.discard_covered(self._is_covered))
         due = self._schedule.due(self._now())
         for log_ids in due:
             data = await self._service.acknowledgement_batch(log_ids)
@@ -128,7 +131,7 @@ class BatchPublisher:
         if due:
             self._schedule.published(len(due), self._now())
             self._batches_seen = view.batch_count
-        return sum(map(len, due))
+        return covered + sum(map(len, due))
 
     def _is_covered(self, log_id: bytes) -> bool:
         withheld = self._withheld.get(log_id)

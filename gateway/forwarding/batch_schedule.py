@@ -29,9 +29,12 @@ class BatchSchedule:
         self._logs.add(log_id)
         self._pending.setdefault(log_id, now)
 
-    def discard_covered(self, is_covered: Callable[[bytes], bool]) -> None:
-        """Drop the pending logs whose acknowledgement has reached the mesh by other means."""
-        self._pending = {log_id: since for log_id, since in self._pending.items() if not is_covered(log_id)}
+    def discard_covered(self, is_covered: Callable[[bytes], bool]) -> list[bytes]:
+        """Drop and return the pending logs whose acknowledgement has reached the mesh by other means."""
+        covered = list(filter(is_covered, self._pending))
+        for log_id in covered:
+            del self._pending[log_id]
+        return covered
 
     def charge(self, batches: int, now: float) -> None:
         """Take a token for each batch that was published."""
