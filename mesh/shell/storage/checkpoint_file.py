@@ -112,12 +112,12 @@ class CheckpointFile:
 
     def _open_writer(self) -> StoreFile:
         if self._writer is None:
-            self._writer = StoreFile(self.path, "NORMAL", vfs=self._vfs, layout=_LAYOUT)
+            self._writer = StoreFile(self.path, "FULL", vfs=self._vfs, layout=_LAYOUT)
         return self._writer
 
     def _open_reader(self) -> StoreFile:
         if self._reader is None:
-            self._reader = StoreFile(self.path, "NORMAL", vfs=self._vfs, read_only=True, layout=_LAYOUT)
+            self._reader = StoreFile(self.path, "FULL", vfs=self._vfs, read_only=True, layout=_LAYOUT)
         return self._reader
 
     def keys(self, table: str) -> Collection[bytes]:
@@ -139,8 +139,7 @@ class CheckpointFile:
     def save(self, changes: Iterator[tuple[str, bytes, bytes | None]]) -> Generator[bool]:
         """Write `changes` in one transaction, yielding True between short steps. Call :meth:`publish` afterwards.
 
-        A power cut may undo the latest saves, but never part of one. After a `StorageError`, the next save must repeat
-        these changes.
+        After a `StorageError`, the next save must repeat these changes.
         """
         self._deleted = []
         try:

@@ -29,6 +29,7 @@ class OnlineChecksView:
             encode=lambda responses: [response.data for response in responses],
         )
         """Each signer's newest response, by wristband id and record hash."""
+        self._count = len(self._responses)
 
     def _restore(self, body: bytes) -> VerifiedCheckResponse:
         """Decode a response that was verified before it was saved."""
@@ -43,6 +44,7 @@ class OnlineChecksView:
             return
         subject = verified.answer.card + verified.answer.record_hash
         known = {response.signer.serial: response for response in self._responses.get(subject) or ()}
+        self._count += not known
         serial = verified.signer.serial
         known[serial] = max(known.get(serial, verified), verified, key=_precedence)
         self._responses[subject] = tuple(known.values())
@@ -56,7 +58,7 @@ class OnlineChecksView:
     @property
     def count(self) -> int:
         """The number of records that have a response."""
-        return len(self._responses)
+        return self._count
 
     def holds(self, data: bytes) -> bool:
         """Return True if this response, or a newer one from its signer, is known. Raise `PeerError` if it is
