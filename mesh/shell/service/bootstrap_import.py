@@ -29,7 +29,7 @@ from mesh.core.entry import BadSignature
 from mesh.errors import LocalError, PeerError, TapmeshError
 from mesh.limits import ENROLMENT_BYTES_MAX, FRAME_BYTES_MAX
 from mesh.replication.events import BatchImported
-from mesh.shell.storage.bootstrap import SAVED_BOOTSTRAP_FILE, BadBootstrapBundle
+from mesh.shell.storage.bootstrap import BadBootstrapBundle, save_bootstrap
 from mesh.shell.system.files import CannotRead, read_file, write_new_file
 
 if TYPE_CHECKING:
@@ -120,10 +120,7 @@ async def _import_file(device: Device, path: Path, output: Output) -> bytes:
         device.post(batch)
         entries += device.entries_held
     await device.replica.flushed()
-    if entries:
-        await device.surroundings.in_thread(
-            partial(_save_bundle, data, device.identity.directory / SAVED_BOOTSTRAP_FILE)
-        )
+    await device.surroundings.in_thread(partial(_save_bundle, data, device))
     output.emit("loaded", f"{entries} new entries were imported from a bootstrap bundle", entries=entries)
     return encode([entries])
 
@@ -140,11 +137,9 @@ def _list_pending(spool: Path) -> list[Path]:
     return []
 
 
-def _save_bundle(data: bytes, path: Path) -> None:
-    """Keep the newest bundle for rebuilding replica.db; see :mod:`mesh.shell.storage.bootstrap`."""
+def _save_bundle(data: bytes, device: Device) -> None:
     with suppress(OSError, TapmeshError):
-        path.unlink(missing_ok=True)
-        write_new_file(path, data, private=True)
+        save_bootstrap(device.identity.directory, parse_bootstrap_bundle(data), device.root)
 
 
 def _respond(path: Path, response: bytes) -> None:

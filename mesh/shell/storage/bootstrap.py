@@ -10,7 +10,7 @@ isolated device can keep selling after losing replica.db.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,7 +28,7 @@ from mesh.replication.frontier import Branch, Segment
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.damage import is_missing_or_empty
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
-from mesh.shell.system.files import read_file, write_new_file
+from mesh.shell.system.files import CannotRead, read_file, write_new_file
 from mesh.shell.system.lock import lock_directory
 
 SAVED_BOOTSTRAP_FILE: Final = "venue.starter"
@@ -64,11 +64,25 @@ def import_bootstrap(identity: Identity, batches: Iterable[bytes]) -> int:
     batches = tuple(batches)
     with lock_directory(identity.directory):
         entries = _import_batches(batches, identity.directory / REPLICA_FILE, identity.root)
-        saved = identity.directory / SAVED_BOOTSTRAP_FILE
-        if entries or not saved.exists():
-            saved.unlink(missing_ok=True)
-            write_new_file(saved, encode_bootstrap_bundle(batches))
+        save_bootstrap(identity.directory, batches, identity.root)
     return entries
+
+
+def save_bootstrap(directory: Path, batches: Sequence[bytes], root: VenueRoot) -> None:
+    """Keep a verified bundle for rebuilding replica.db, unless the saved one has all its entries."""
+    path = directory / SAVED_BOOTSTRAP_FILE
+    with suppress(PeerError, CannotRead):  # A missing or damaged bundle is replaced.
+        saved = _group_by_log(_read_saved(path))
+        if all(saved.get(log_id, [])[: len(new)] == new for log_id, new in _group_by_log(batches).items()):
+            for log_id, entries in saved.items():
+                _verify_log(log_id, entries, root)
+            return
+    path.unlink(missing_ok=True)
+    write_new_file(path, encode_bootstrap_bundle(batches), private=True)
+
+
+def _read_saved(path: Path) -> Sequence[bytes]:
+    return parse_bootstrap_bundle(read_file(path, bytes_max=ENROLMENT_BYTES_MAX, meaning="the saved bootstrap bundle"))
 
 
 def seed_missing_replica(directory: Path, root: VenueRoot) -> None:
@@ -80,9 +94,8 @@ def seed_missing_replica(directory: Path, root: VenueRoot) -> None:
 def import_saved_bootstrap(directory: Path, replica: Path, root: VenueRoot) -> None:
     saved = directory / SAVED_BOOTSTRAP_FILE
     if saved.exists():
-        data = read_file(saved, bytes_max=ENROLMENT_BYTES_MAX, meaning="the saved bootstrap bundle")
         with suppress(PeerError):  # The saved bundle is damaged too; peers will resend its entries.
-            _import_batches(parse_bootstrap_bundle(data), replica, root)
+            _import_batches(_read_saved(saved), replica, root)
 
 
 def _import_batches(batches: Iterable[bytes], replica: Path, root: VenueRoot) -> int:

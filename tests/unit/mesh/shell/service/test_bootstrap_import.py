@@ -9,10 +9,12 @@ from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.revoke import revoke
 from mesh.shell.office.venue import accept_response, build_bootstrap, edit_document, enrol
 from mesh.shell.service import bootstrap_import
 from mesh.shell.service.bootstrap_import import BootstrapRejected, submit_bootstrap, watch_bootstrap_spool
+from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.views.config.automerge_document import ConfigEdit
 from tests.joining import READER, RecordedOutput, make_event
 
@@ -54,6 +56,23 @@ async def test_running_reader_imports_and_stores_a_cap_and_a_revocation(tmp_path
     (bar / "replica.db").unlink()
     async with open_device(bar) as device:
         assert device.venue.document().per_tap_cap_minor == 3000, "the latest bundle is saved"
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_an_older_bundle_does_not_replace_the_saved_one(tmp_path, is_running):
+    event = await make_event(tmp_path / "event")
+    bar = await enrolled(event, "Bar A")
+    older = await build_bootstrap(event)
+    await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
+    import_bootstrap(load_identity(bar), await build_bootstrap(event))
+    (bar / "replica.db").unlink()
+    import_bootstrap(load_identity(bar), () if is_running else older)
+    if is_running:
+        async with running_program(bar):
+            assert await trio.to_thread.run_sync(submit_bootstrap, bar, encode_bootstrap_bundle(older)) > 0
+    (bar / "replica.db").unlink()
+    async with open_device(bar) as device:
+        assert device.venue.document().per_tap_cap_minor == 3000
 
 
 async def test_foreign_or_corrupt_bundle_changes_nothing(tmp_path):
