@@ -110,7 +110,7 @@ def load_stores(
                 if genesis.lane is Lane.CONTROL:
                     effects += device.node.restore_control(batch)
                 on_progress(done := done + len(batch.ids), total)
-        effects += device.node.restore(log_id, genesis, replay.branches(), own=replay.store is own)
+        effects += device.node.restore(log_id, genesis, replay.pop_branches(), own=replay.store is own)
         effects += device.node.restore_usage(genesis, log_id, coverage.size_bytes(log_id))
         between_logs()
     with explain_own_damage(own.path):

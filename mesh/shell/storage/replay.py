@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Protocol
@@ -11,6 +11,7 @@ from mesh.core.chain import EntryBatch, split_batch, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, Position, entry_id
 from mesh.device.coverage import Coverage, CoveredLog
 from mesh.errors import PeerError
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.storage.checkpoint_file import CheckpointUnusable
 from mesh.shell.storage.store import StoredBatch, StoredLog
@@ -82,20 +83,20 @@ class LogReplay:
             for branch in self.log.branches:
                 for part in self._parts(branch):
                     if isinstance(part, Segment):
-                        yield from map(self._validate, self.store.stored_batches(self.log.log_id, part))
+                        yield from map(self._validate, _group_rows(self.store.stored_batches(self.log.log_id, part)))
                     else:
                         self._skip(branch.number, part)
         else:  # Read every row, so that one without a branch is noticed.
-            yield from map(self._validate, self.store.stored_batches(self.log.log_id))
+            yield from map(self._validate, _group_rows(self.store.stored_batches(self.log.log_id)))
         for branch in self.log.branches:
             if (end := self._tips[branch.number][-1]) != branch.head:
                 raise BrokenStoredChain(f"it ends at seq {end.seq}, not at {branch.head.seq}")
         if self._fork_points:
             raise BrokenStoredChain("a branch forks from an entry that is not stored")
 
-    def branches(self) -> list[Branch]:
-        """Return the stored branches with the positions that :meth:`batches` has passed."""
-        return [replace(branch, tips=self._tips[branch.number][1:]) for branch in self.log.branches]
+    def pop_branches(self) -> list[Branch]:
+        """Return the stored branches with the positions that :meth:`batches` has passed, and forget those."""
+        return [replace(branch, tips=self._tips.pop(branch.number)[1:]) for branch in self.log.branches]
 
     def _find_fork_point(self, branch: Branch) -> tuple[int, int]:
         """Return the branch number and seq of the entry that precedes `branch`, searching its ancestors."""
@@ -123,20 +124,41 @@ class LogReplay:
             if branch == number and known.from_seq <= seq <= known.head.seq:
                 del self._fork_points[branch, seq]
 
-    def _validate(self, stored: StoredBatch) -> EntryBatch:
-        batch = validate_batch(self.log.log_id, split_batch(stored.last_seq - stored.first_seq + 1, stored.blob))
-        tips = self._tips_before(stored.branch, batch.first_seq, batch.prev)
-        if (stored.first_seq, stored.tip) != (batch.first_seq, batch.tip_id):
-            raise BrokenStoredChain(f"the batch at seq {batch.first_seq} does not match its row's metadata")
-        if len(tips) == 1 and len(batch.ids) > 1:
+    def _validate(self, rows: Sequence[StoredBatch]) -> EntryBatch:
+        first = rows[0]
+        entries = split_batch(rows[-1].last_seq - first.first_seq + 1, b"".join([row.blob for row in rows]))
+        batch = validate_batch(self.log.log_id, entries)
+        tips = self._tips_before(first.branch, batch.first_seq, batch.prev)
+        if len(tips) == 1 and first.first_seq < first.last_seq:
             tips.append(Position(batch.first_seq, batch.ids[0]))
-        tips.append(Position(batch.last_seq, batch.tip_id))
+        for row in rows:
+            if first.first_seq != batch.first_seq or row.tip != batch.ids[row.last_seq - first.first_seq]:
+                raise BrokenStoredChain(f"the batch at seq {row.first_seq} does not match its row's metadata")
+            tips.append(Position(row.last_seq, row.tip))
         for (branch, seq), prev in list(self._fork_points.items()):
-            if branch == stored.branch and batch.first_seq <= seq <= batch.last_seq:
+            if branch == first.branch and batch.first_seq <= seq <= batch.last_seq:
                 if batch.ids[seq - batch.first_seq] != prev:
                     raise BrokenStoredChain(f"a branch does not link to the entry at seq {seq}")
                 del self._fork_points[branch, seq]
         return batch
+
+
+def _group_rows(rows: Iterable[StoredBatch]) -> Iterator[list[StoredBatch]]:
+    """Group consecutive rows up to the limits of a batch. Most have one sale, and folding costs mainly per batch."""
+    group: list[StoredBatch] = []
+    size = 0
+    for row in rows:
+        if group and not (
+            (row.branch, row.first_seq) == (group[-1].branch, group[-1].last_seq + 1)
+            and group[-1].first_seq < row.first_seq <= row.last_seq < group[0].first_seq + BATCH_ENTRIES_MAX
+            and size + len(row.blob) <= BATCH_BYTES_MAX
+        ):
+            yield group
+            group, size = [], 0
+        group.append(row)
+        size += len(row.blob)
+    if group:
+        yield group
 
 
 def plan_replays(store: ReplayableStore, coverage: Coverage) -> list[LogReplay]:
