@@ -15,7 +15,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Role
 from mesh.core.quota import Usage
 from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.limits import DOUBLE_SPEND_TAPS_MAX
+from mesh.limits import DOUBLE_SPEND_TAPS_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.replication.events import BatchImported, SignatureFailed
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof, is_tap, prove_double_spend
@@ -100,7 +100,8 @@ def should_publish(proof: DoubleSpendProof, published: PublishedProofsView, cont
     """
     device = control.device
     is_publisher = Role.GATEWAY in device.roles or any(tap.device.serial == device.serial for tap in proof.taps)
-    return is_publisher and not published.covers(proof) and control.share < PUBLISHING_QUOTA_SHARE_MAX
+    fits = len(proof.data) <= ENTRY_BODY_BYTES_MAX and control.share < PUBLISHING_QUOTA_SHARE_MAX
+    return is_publisher and fits and not published.covers(proof)
 
 
 def _witnesses(conflict: Conflict) -> Sequence[TapRef]:

@@ -42,7 +42,7 @@ from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.bootstrap import seed_missing_replica
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
-from mesh.shell.storage.damage import explain_replica_damage, open_own_store
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, open_own_store
 from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
@@ -216,8 +216,10 @@ class Device:
         """
         if log_id in self.own_logs:
             await self._flush_fork_writes()
-            return await self._read_own(work)
-        return await self.replica.read(work, hurry=hurry)
+            with explain_own_damage(self.identity.directory / OWN_FILE):
+                return await self._read_own(work)
+        with explain_replica_damage(self.identity.directory / REPLICA_FILE):
+            return await self.replica.read(work, hurry=hurry)
 
     async def _read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
         return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)

@@ -204,6 +204,10 @@ class BatchStore:
         count, size, next_seq, truncated = 0, 0, segment.first_seq, False
         for first, batch_last, stored in self._execute(sql, values):
             assert isinstance(first, int) and isinstance(batch_last, int) and isinstance(stored, bytes)
+            if first > next_seq:
+                if count:
+                    raise self._missing(log_id, next_seq)
+                break  # The segment's branch was merged, and its number has been used again.
             last, blob = min(batch_last, segment.last_seq), stored
             if first < segment.first_seq or batch_last > segment.last_seq:
                 entries = split_batch(batch_last - first + 1, stored)
@@ -215,6 +219,9 @@ class BatchStore:
             count, size, next_seq, truncated = count + added, size + len(blob), last + 1, last < batch_last
         return Chunk(count, b"".join(blobs), next_seq, truncated) if count else None
 
+    def _missing(self, log_id: bytes, seq: int) -> StoreDamaged:
+        return StoreDamaged(f"{self.path}: log {log_id.hex()} is missing the entry at seq {seq}")
+
     def _segment_values(self, log_id: bytes, segment: Segment) -> tuple[int, int, int, int]:
         return self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq
 
@@ -223,7 +230,7 @@ class BatchStore:
         while segment.first_seq <= segment.last_seq:
             chunk = self.read_batch(log_id, segment)
             if chunk is None:
-                raise StoreDamaged(f"{self.path}: log {log_id.hex()} is missing the entry at seq {segment.first_seq}")
+                raise self._missing(log_id, segment.first_seq)
             entries += split_batch(chunk.count, chunk.blob)
             segment = Segment(segment.branch, chunk.next_seq, segment.last_seq)
         return entries

@@ -9,9 +9,12 @@ import pytest
 import trio
 
 from mesh.errors import StorageError
+from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import open_device
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointUnusable
+from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.storage.store import REPLICA_FILE
+from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system import load_progress
 from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Output
@@ -197,3 +200,26 @@ def test_a_long_rebuild_shows_its_progress(capsys, monkeypatch, is_terminal):
     heading, *bars = capsys.readouterr()[is_terminal].replace("\n\r", "\n").splitlines()
     assert heading == "Rebuilding the checkpoint from 20,000 entries, because it is damaged. No sale is lost."
     assert (len(bars), bars[-1]) == (101 if is_terminal else 11, f"[{'#' * 30}] 100%")
+
+
+def test_a_row_lost_below_the_checkpoint_is_reported_when_it_is_read(bar):
+    log = LogWriter(BARS[0])
+    for band in bar.bands:
+        band.sell(log, 1)
+
+    async def receive(device):
+        for batch in runs_of(log, length=5):
+            deliver(device, log, batch)
+        await trio.sleep(SAVE_S)
+
+    async def serve(device):
+        with pytest.raises(StoreDamaged, match=r"missing the entry at seq 10.*tapmesh device set-aside"):
+            await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
+
+    bar.run(receive)
+    with closing(apsw.Connection(str(bar.directory / REPLICA_FILE))) as db:
+        db.execute("DELETE FROM run WHERE first_seq = 10")
+    bar.run(serve)
+    quarantine_replica(bar.directory, VENUE.root)
+    assert bar.run()["frontier"][1] == len(bar.till.entries) + 10
+    assert bar.run(receive)["frontier"][1] == len(bar.till.entries) + len(log.entries)

@@ -1,14 +1,19 @@
 """A published double-spend proof blocks the wristband on a device that has none of the money logs."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.limits import BRANCHES_PER_LOG_MAX
+from mesh.core.quota import Quota, Usage
+from mesh.device.proofs import should_publish
+from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import open_device
-from mesh.views.wristbands.evidence import make_proof
+from mesh.views.wristbands.evidence import make_proof, verify_proof
+from mesh.views.wristbands.published_proofs import PublishedProofsView
 from tests.checkpointed import GATEWAY, OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
@@ -73,3 +78,15 @@ def test_authors_and_gateways_publish_a_proof_once(tmp_path, device, is_publishe
     directory = device.write_directory(tmp_path / "device")
     for arriving in ([control] * is_published + money, [LogWriter(TILL, Lane.CONTROL)]):
         assert run_virtually(start, directory, arriving)[1] == [Kind.DOUBLE_SPEND] * expected
+
+
+@pytest.mark.parametrize("obstacle", ["size", "quota"])
+def test_a_proof_is_not_published_if_it_does_not_fit(obstacle):
+    proof = verify_proof(decode_entry(double_spends(1)[2].entries[1]).body, VENUE.root)
+    usage, published = Usage(GATEWAY.certificate, Lane.CONTROL, Quota(10, 1000)), PublishedProofsView(VENUE.root)
+    assert should_publish(proof, published, usage)
+    if obstacle == "size":
+        proof = replace(proof, data=bytes(ENTRY_BODY_BYTES_MAX + 1))
+    else:
+        usage.size_bytes = 500
+    assert not should_publish(proof, published, usage)
