@@ -11,7 +11,7 @@ import hashlib
 import math
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, suppress
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -40,16 +40,15 @@ from mesh.shell.devices.sealed_keys import load_wristband_mac_key
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.storage.bootstrap import seed_missing_replica
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
-from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, open_own_store
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
+from mesh.shell.storage.device_files import open_device_files
 from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
 from mesh.shell.system.alerts import Alerts
 from mesh.shell.system.load_progress import LoadProgress
-from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
@@ -471,33 +470,23 @@ async def open_device(
         StorageError: A store is damaged or inaccessible.
     """
     identity = load_identity(directory)
-    vfs = surroundings.vfs
-    with lock_directory(directory), ExitStack() as open_stores:
-        own = open_stores.enter_context(closing(open_own_store(directory / OWN_FILE, vfs=vfs)))
-        own_reader = BatchStore(directory / OWN_FILE, Durability.POWER_CUT, vfs=vfs, read_only=True)
-        open_stores.enter_context(closing(own_reader))
-        with explain_replica_damage(directory / REPLICA_FILE):
-            seed_missing_replica(directory, identity.root)
-            writer = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs)
-            open_stores.enter_context(closing(writer))
-            reader = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs, read_only=True)
-            open_stores.enter_context(closing(reader))
-        replica = open_stores.enter_context(closing(Replica(writer, reader, surroundings.in_thread)))
-        checkpoint = open_stores.enter_context(closing(CheckpointFile(directory / CHECKPOINT_FILE, vfs=vfs)))
+    with open_device_files(directory, identity.root, surroundings) as files:
 
         async def load(reason: str) -> tuple[Device, list[events.Effect]]:
-            device = Device(identity, own, own_reader, replica, zone, surroundings, checkpoint)
+            device = Device(identity, files.own, files.own_reader, files.replica, zone, surroundings, files.checkpoint)
             on_progress = partial(progress or LoadProgress(), reason=reason)
-            return device, await surroundings.in_thread(partial(device.load, own, writer, on_progress))
+            return device, await surroundings.in_thread(
+                partial(device.load, files.own, files.replica_writer, on_progress)
+            )
 
         try:
-            exists = await surroundings.in_thread(checkpoint.open)
+            exists = await surroundings.in_thread(files.checkpoint.open)
             device, effects = await load("it is out of date" if exists else "there is none yet")
         except CheckpointUnusable as error:
-            checkpoint.discard()
+            files.checkpoint.discard()
             device, effects = await load(str(error))
         async with trio.open_nursery() as nursery:
             await device.run(nursery, effects)
             yield device
-            await replica.flushed()
+            await files.replica.flushed()
             nursery.cancel_scope.cancel()

@@ -68,7 +68,7 @@ def import_bootstrap(identity: Identity, batches: Iterable[bytes]) -> int:
     return entries
 
 
-def save_bootstrap(directory: Path, batches: Sequence[bytes], root: VenueRoot) -> None:
+def save_bootstrap(directory: Path, batches: tuple[bytes, ...], root: VenueRoot) -> None:
     """Keep a verified bundle for rebuilding replica.db, unless the saved one has all its entries."""
     path = directory / SAVED_BOOTSTRAP_FILE
     with suppress(PeerError, CannotRead):  # A missing or damaged bundle is replaced.

@@ -1,0 +1,46 @@
+"""Exclusive opening of a device's two stores and its checkpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.core.certificate import VenueRoot
+from mesh.shell.storage.bootstrap import seed_missing_replica
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
+from mesh.shell.storage.damage import explain_replica_damage, open_own_store
+from mesh.shell.storage.replica import Replica
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.system.lock import lock_directory
+from mesh.shell.system.runtime import Runtime
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceFiles:
+    own: BatchStore
+    own_reader: BatchStore
+    replica_writer: BatchStore
+    """For loading only. Afterwards it belongs to `replica`."""
+    replica: Replica
+    checkpoint: CheckpointFile
+    """Not opened yet, because that reads the whole file."""
+
+
+@contextmanager
+def open_device_files(directory: Path, root: VenueRoot, runtime: Runtime) -> Iterator[DeviceFiles]:
+    """Lock the directory and open its files. Raises `LocalError` if it is in use, or a store is damaged."""
+    vfs = runtime.vfs
+    with lock_directory(directory), ExitStack() as files:
+        own = files.enter_context(closing(open_own_store(directory / OWN_FILE, vfs=vfs)))
+        own_reader = BatchStore(directory / OWN_FILE, Durability.POWER_CUT, vfs=vfs, read_only=True)
+        files.enter_context(closing(own_reader))
+        with explain_replica_damage(directory / REPLICA_FILE):
+            seed_missing_replica(directory, root)
+            writer = files.enter_context(closing(BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs)))
+            reader = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs, read_only=True)
+            files.enter_context(closing(reader))
+        replica = files.enter_context(closing(Replica(writer, reader, runtime.in_thread)))
+        checkpoint = files.enter_context(closing(CheckpointFile(directory / CHECKPOINT_FILE, vfs=vfs)))
+        yield DeviceFiles(own, own_reader, writer, replica, checkpoint)
