@@ -128,7 +128,8 @@ class Ingester:
         self._connect_detached(log, effects)
         for part in placement.split_at_detached(log, batch):
             self._place(part, placement.place(log, part), effects)
-        self._connect_detached(log, effects)
+            # Join at once. Otherwise the next part would extend a detached segment, at a signature check per entry.
+            self._connect_detached(log, effects)
 
     def quarantine_if_revoked(self, log: LogState) -> None:
         if log.genesis.certificate.serial in self.revocations:

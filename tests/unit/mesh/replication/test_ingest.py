@@ -114,7 +114,7 @@ def test_joined_segment_has_its_tip_announced():
 def test_batch_is_split_around_a_detached_segment():
     driver = ingested(2)
     driver.take(part(MAIN, 6, 7))
-    expected = [accepted(part(MAIN, 3, 5)), accepted_detached(part(MAIN, 8, 9)), Relabel(LOG, 1, 0)]
+    expected = [accepted(part(MAIN, 3, 5)), Relabel(LOG, 1, 0), accepted(part(MAIN, 8, 9))]
     assert driver.take(part(MAIN, 3, 9)) == expected
     assert driver.news() == {LOG: at(MAIN, 9)}
 
