@@ -1,88 +1,19 @@
 "use strict";
-// The courier page: stores encrypted log chunks ("parcels") in IndexedDB and exchanges them with whichever device is in
-// range. The device (mesh/courier/server.py) plans each exchange, so the phone needs no key. See docs/spec/bundle.md.
+// The courier page: exchanges encrypted log chunks with whichever device is in range. The device
+// (mesh/courier/server.py) plans each exchange, so the phone needs no key. See docs/spec/bundle.md.
 
 const PROBE_TIMEOUT_MS = 1500, IDLE_TIMEOUT_MS = 3000, PROCESSING_TIMEOUT_MS = 10000, POLL_CONNECTED_MS = 1000, POLL_SEARCHING_MS = 500;
-const NAMES_MAX = 7000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
+const SUMMARY_INTERVAL_MS = 30000, FILE_NOTICE_MS = 60000;
+const PAUSE_PER_PLAN_TIME = 4; // A phone that stays at a busy device takes at most a fifth of its time.
+const NAMES_MAX = 14000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
+const OLDER_NAMES_MAX = 4096, OLDER_LOAD_BYTES = 20e6; // For devices that know neither summaries nor the budget.
 const ERROR_PREFIX = "Refused: "; // Marks errors from a tapmesh device, as opposed to another server at the same address.
-const element = (selector) => document.querySelector(selector);
 
-// --- Storage. "pieces" has chunk metadata, "parcels" the ciphertexts, "about" the phone id and event -----------------
-
-let database = null;
-
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = indexedDB.open("tapmesh", 1);
-    request.onupgradeneeded = () => ["pieces", "parcels", "about"].forEach((name) => request.result.createObjectStore(name));
-    request.onsuccess = () => resolve(request.result);
-    request.onerror = () => reject(request.error);
-  });
-}
-
-// The browser may close the database while the page is hidden, so reopen it and retry once.
-async function inStore(mode, work) {
-  for (const isLast of [false, true]) {
-    try {
-      database ??= await openDatabase();
-      return await new Promise((resolve, reject) => {
-        const transaction = database.transaction(["pieces", "parcels", "about"], mode);
-        const request = work((name) => transaction.objectStore(name));
-        transaction.oncomplete = () => resolve(request?.result);
-        transaction.onabort = transaction.onerror = () => reject(transaction.error);
-      });
-    } catch (error) {
-      database = null;
-      if (isLast || error?.name === "QuotaExceededError") throw error;
-    }
-  }
-}
-
-const get = (store, key) => inStore("readonly", (table) => table(store).get(key));
-const storeChunk = (chunk, parcel) => inStore("readwrite", (table) => {
-  table("pieces").put(chunk, [chunk.venue, chunk.name]);
-  if (parcel) table("parcels").put(parcel, [chunk.venue, chunk.name]);
-});
-const deleteChunks = (names) => inStore("readwrite", (table) => names.forEach((name) => {
-  table("pieces").delete([venue, name]);
-  table("parcels").delete([venue, name]);
-}));
-
-// --- Inventory -------------------------------------------------------------------------------------------------------
-
-// `here` describes the device in range (null if none), and `remark` is the warning shown to the user.
-let phone = "", venue = "", about = {}, here = null, transfers = [], remark = "";
-let carried = new Map(); // Chunk metadata by name. Flags: open (unsettled), gate (at a gateway), locked (key unknown to a device).
-
-async function openVenue(id) {
-  const chunks = await inStore("readonly", (table) => table("pieces").getAll(IDBKeyRange.bound([id], [id, []])));
-  carried = new Map(chunks.map((chunk) => [chunk.name, chunk]));
-  venue = id;
-}
-
-async function initialise() {
-  phone = await get("about", "phone");
-  if (!phone) {
-    phone = Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
-    await inStore("readwrite", (table) => table("about").put(phone, "phone"));
-  }
-  about = await get("about", "event") ?? {};
-  if (about.venue) await openVenue(about.venue);
-}
-
-// A log's last chunk grows. Keep only the longest version of each, so that no amount is summed twice.
-function longestVersions(chunks) {
-  const byStart = new Map();
-  for (const chunk of chunks) {
-    const [log, first, last] = chunk.name.split(".");
-    const known = byStart.get(`${log}.${first}`);
-    if (!known || Number(known.name.split(".")[2]) < Number(last)) byStart.set(`${log}.${first}`, chunk);
-  }
-  return [...byStart.values()];
-}
-const hasMoney = (chunk) => Boolean(chunk.minor || chunk.since); // A drawer count has a time, but no amount.
-const moneyChunks = () => longestVersions([...carried.values()].filter(hasMoney));
-const total = (chunks) => chunks.reduce((sum, chunk) => sum + chunk.minor, 0);
+// `here` describes the device in range (null if none), and `visit` the progress of the exchange with it.
+let here = null, visit = {}, transfers = [];
+// Messages: a chunk that the last device rejected, why the last round failed, and the result of loading a file.
+let remark = "", failure = "", fileNotice = "";
+const delivered = new Map(); // Metadata of settled chunks that were dropped, so that the page can still confirm them.
 
 // --- HTTP requests, with inactivity timeouts -------------------------------------------------------------------------
 
@@ -115,126 +46,182 @@ const json = (data) => JSON.parse(new TextDecoder().decode(data));
 let state = "", misses = 0, wake = () => {};
 const pause = (time) => new Promise((resolve) => { wake = resolve; setTimeout(resolve, time); });
 
+// Runs one round if the device has changed, and returns the time to wait before the next.
 async function visitDevice() {
   const device = json(await send("GET", "/here", null, PROBE_TIMEOUT_MS));
-  here = device;
   if (device.venue !== about.venue || device.event !== about.event) {
     about = { venue: device.venue, event: device.event, currency: device.currency, decimals: device.decimals };
-    await inStore("readwrite", (table) => table("about").put(about, "event"));
+    await tryWrite((table) => table("about").put(about, "event"));
   }
-  if (device.venue !== venue) await openVenue(device.venue);
-  if (device.state !== state) {
-    const plan = await sendInventory();
-    await executePlan(plan);
-    // The device records who carries its sales from this list, and an idle device gives no other reason to send it again.
-    if (plan.take.some((chunk) => chunk.open)) await sendInventory();
-    state = device.state;
+  if (device.place !== visit.place) remark = "";
+  if (!here || device.place !== visit.place || device.venue !== venue) [visit, state] = [{ place: device.place, sent: new Set() }, ""];
+  if (device.venue !== venue) {
+    delivered.clear();
+    await openVenue(device.venue);
   }
+  here = device;
+  if (!visit.hasRetriedWrites) await retryWrites();
+  visit.hasRetriedWrites = true;
+  if (device.state === state) return POLL_CONNECTED_MS;
+
+  const started = performance.now(), plan = await sendInventory(), planMs = performance.now() - started;
+  if (plan.more) visit.isSynced = false;
+  Object.assign(visit, { hasMore: plan.more, leftBehind: plan.left_behind });
+  const progress = await executePlan(plan);
+  // One more round follows the last transfer: the device records from its inventory who carries the sales. At a busy
+  // device that round has new chunks again, so the phone counts as up to date after it in any case.
+  visit.isSynced ||= !progress || (!plan.more && visit.wasLastRound);
+  visit.wasLastRound = !plan.more;
+  state = progress || plan.more ? "" : device.state;
+  return visit.isSynced ? Math.max(POLL_CONNECTED_MS, PAUSE_PER_PLAN_TIME * Math.min(planMs, 2000)) : 0;
 }
 
-const sendInventory = async () => json(await send("POST", "/carry", JSON.stringify({ phone, names: [...carried.keys()].slice(0, NAMES_MAX) }), PROCESSING_TIMEOUT_MS));
+async function sendInventory() {
+  const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
+  const listed = summariesExcept(here.place).map(({ id, zone }) => ({ id, zone }));
+  return json(await send("POST", "/carry", JSON.stringify({ phone, names, summaries: listed }), PROCESSING_TIMEOUT_MS));
+}
 
+// Returns true if anything was transferred.
 async function executePlan(plan) {
-  remark = here.can_seal ? "" : "This venue has no key for phones. In the office: tapmesh venue rotate-bundle-key";
-  if (here.key_needs_repair) remark = "The key for phones needs repair. Keep carrying, and ask the office to run: tapmesh venue publish";
   await markSettled(plan);
-  const wanted = new Set(plan.want);
-  if (here.forwards) for (const { name } of carried.values()) await mark(name, { gate: !wanted.has(name) });
+  await dropChunks(plan.drop);
+  const wanted = new Set(plan.want), asTransfer = (direction) => (chunk) => ({ ...chunk, direction });
+  if (here.forwards) await markAll([...carried.values()], ({ name }) => ({ gate: !wanted.has(name) }));
+  // The sort is stable, and so keeps each log's chunks in the device's order.
   const uploads = plan.want.map((name) => carried.get(name)).filter(Boolean).sort(byUrgency);
   // Download again the chunks that another device could not decrypt: this one encrypts them under its current key.
   const locked = [...carried.values()].filter((chunk) => chunk.locked && !wanted.has(chunk.name));
-  const asTransfer = (direction) => (chunk) => ({ ...chunk, direction });
-  transfers = [...uploads.map(asTransfer("upload")), ...[...plan.take, ...locked].map(asTransfer("download"))];
-  while (transfers.length) {
+  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked];
+  transfers = [...uploads.map(asTransfer("upload")), ...downloads.map(asTransfer("download"))];
+
+  const uploaded = await runTransfers("upload", upload);
+  if (uploaded || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary(plan);
+  const downloaded = await runTransfers("download", download);
+  const requested = summaries.filter((summary) => plan.want_summaries?.includes(summary.id));
+  for (const { id, text } of requested) await send("POST", `/summary/${id}`, text);
+  return uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
+}
+
+// A device asks again for what it has no room for yet. Sending that again is not progress.
+const isFirstSend = (key) => !visit.sent.has(key) && Boolean(visit.sent.add(key));
+
+const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || Boolean(b.open) - Boolean(a.open);
+
+// Runs the queued transfers in one direction, and returns the number that succeeded.
+async function runTransfers(direction, transfer) {
+  let count = 0;
+  while (transfers[0]?.direction === direction) {
     render();
     const chunk = transfers[0];
     try {
-      await (chunk.direction === "upload" ? upload(chunk) : download(chunk));
+      count += await transfer(chunk);
     } catch (error) {
-      if (error.message === "away") throw error;
-      if (error.name === "QuotaExceededError") return onStorageFull();
-      if (chunk.direction === "upload") await onUploadRejected(chunk, error); // A failed download is offered again later.
-      else await mark(chunk.name, { locked: false });
+      if (!error.status) throw error;
+      if (direction === "upload") await onUploadRejected(chunk, error);
+      else await mark(chunk.name, { locked: false }); // A failed download is offered again later.
     }
     transfers.shift();
   }
-  if (plan.drop.length) {
-    await deleteChunks(plan.drop);
-    plan.drop.forEach((name) => carried.delete(name));
-  }
+  return count;
 }
-
-const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || b.open - a.open || b.minor - a.minor;
 
 // A ledger restore withdraws acknowledgements, so settled money can become open again. A bar can only tell once it has
 // everything on this phone: until then it may just lack the acknowledgement.
-async function markSettled(plan) {
-  const safe = new Set(plan.safe);
-  const isInformed = here.forwards || !plan.want.length;
-  for (const chunk of carried.values()) {
-    if (safe.has(chunk.name)) await mark(chunk.name, { open: false, safe: true });
-    else if (isInformed && hasMoney(chunk) && !chunk.open) await mark(chunk.name, { open: true, safe: false, gate: false });
-  }
+function markSettled(plan) {
+  const safe = new Set(plan.safe), isInformed = here.forwards || !plan.want.length;
+  return markAll([...carried.values()], (chunk) => {
+    if (safe.has(chunk.name)) return { open: false, safe: true };
+    return isInformed && hasMoney(chunk) && !chunk.open ? { open: true, safe: false, gate: false } : null;
+  });
 }
 
-async function mark(name, changes) {
-  const chunk = carried.get(name);
-  if (!chunk || Object.keys(changes).every((key) => chunk[key] === changes[key])) return;
-  Object.assign(chunk, changes);
-  await storeChunk(chunk);
+function dropChunks(names) {
+  for (const chunk of names.map((name) => carried.get(name))) if (chunk?.safe && isCargo(chunk)) delivered.set(chunk.name, chunk);
+  return deleteChunks(names);
 }
 
 async function upload(chunk) {
-  const parcel = await get("parcels", [venue, chunk.name]);
-  if (!parcel) return discard(chunk);
+  const parcel = await getParcel(chunk.name);
+  if (!parcel) return deleteChunks([chunk.name]).then(() => false);
   await send("POST", `/parcel/${chunk.name}`, parcel);
-  if (chunk.locked) await mark(chunk.name, { locked: false });
-  if (here.forwards) await mark(chunk.name, { gate: true });
+  if (chunk.name === visit.rejectedName) remark = ""; // Its key has arrived since.
+  await mark(chunk.name, { ...chunk.locked && { locked: false }, ...here.forwards && { gate: true } });
+  return isFirstSend(chunk.name);
 }
 
-async function download({ name, bar, minor, since, open, urgent }) {
+async function download({ name, bytes, bar, minor, since, open, urgent, replaces = [] }) {
   const parcel = await send("GET", `/parcel/${name}`);
-  const chunk = { venue, name, bar, minor, since, open, urgent, gate: here.forwards, taken: Date.now() };
-  await storeChunk(chunk, parcel);
-  carried.set(name, chunk);
-}
-
-async function discard(chunk) {
-  await deleteChunks([chunk.name]);
-  carried.delete(chunk.name);
+  const replacesCargo = [name, ...replaces].some((other) => carried.has(other) && isCargo(carried.get(other)));
+  const spare = (!open || here.forwards) && !replacesCargo;
+  if (!await storeChunk({ venue, name, bytes, bar, minor, since, open, urgent, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
+    visit.leftBehind ||= transfers.some((chunk) => chunk.open);
+    transfers = [];
+    return false;
+  }
+  if (open && !spare) delivered.clear();
+  await deleteChunks(replaces);
+  return true;
 }
 
 // Status 400: the chunk is corrupt, so drop it and download it again. 409: the device lacks the key, so keep it.
 async function onUploadRejected(chunk, error) {
   const isDamaged = error.status === 400;
-  remark = `${here.place} did not take a piece from ${chunk.bar}: ${error.message}`;
+  remark = `${here.place} rejected a chunk from ${chunk.bar}: ${error.message}`;
   if (error.status === 409) remark += " This phone keeps it. If this happens again, ask the office to run: tapmesh venue publish";
   if (isDamaged) remark += ` Go to ${chunk.bar} once more: it has all of it.`;
-  if (isDamaged) await discard(chunk);
+  if (isDamaged) await deleteChunks([chunk.name]);
   if (error.status === 409) await mark(chunk.name, { locked: true });
+  visit.rejectedName = chunk.name;
 }
 
-async function onStorageFull() {
-  const safe = [...carried.values()].filter((chunk) => !chunk.open && !chunk.urgent).map((chunk) => chunk.name);
-  remark = "This phone is full. It keeps the money that nobody else has.";
-  await deleteChunks(safe);
-  safe.forEach((name) => carried.delete(name));
-  transfers = [];
+async function fetchSummary(plan) {
+  const text = here.summaries ? new TextDecoder().decode(await send("GET", "/summary", null, PROCESSING_TIMEOUT_MS)) : olderSummary(plan);
+  await storeSummary(here, text);
+  visit.summaryAt = performance.now();
 }
+
+// --- Devices of older releases, which offer everything that they store -----------------------------------------------
+
+// Derives such a device's summary from its offers and from the chunks that it has accepted.
+function olderSummary(plan) {
+  const ranges = [], stored = [...plan.take, ...[...carried.values()].filter((chunk) => !chunk.locked)];
+  for (const range of stored.map((chunk) => parseName(chunk.name)).sort(byRange)) {
+    const previous = ranges[ranges.length - 1];
+    if (previous?.log !== range.log || previous.last + 1 < range.first) ranges.push(range);
+    else if (previous.last < range.last) Object.assign(previous, { last: range.last, tip: range.tip });
+  }
+  return ranges.map(({ log, first, last, tip }) => `${log}.${first}.${last}.${tip}\n`).join("");
+}
+
+// Beyond the budget, takes only what is vital or what another device is known to lack.
+function selectOlderOffers(offers) {
+  const heights = summariesExcept(here.place).map(({ text }) => {
+    const ranges = text.split("\n").map(parseName).filter((range) => range.first === 0);
+    return new Map(ranges.map((range) => [range.log, range.last]));
+  });
+  const isLacking = ({ log, last }) => heights.some((height) => (height.get(log) ?? -1) < last);
+  let room = OLDER_LOAD_BYTES - [...carried.values()].reduce((sum, chunk) => sum + (chunk.bytes ?? 0), 0);
+  const selected = offers.filter((offer) => (room -= offer.bytes) >= 0 || isVital(offer) || isLacking(parseName(offer.name)));
+  return selected.slice(0, Math.max(0, OLDER_NAMES_MAX - carried.size));
+}
+
+// --- Main loop and controls ------------------------------------------------------------------------------------------
 
 async function run() {
   for (;;) {
+    let waitMs = POLL_SEARCHING_MS;
     try {
-      await visitDevice();
-      misses = 0;
+      waitMs = await visitDevice();
+      [misses, failure] = [0, ""];
     } catch (error) {
-      if (error.message !== "away") remark = error.message;
-      if (misses++) here = null; // A single lost response does not mean that the device is out of range.
+      if (error?.message !== "away") [failure, waitMs] = [error?.message ?? "The browser's storage failed.", POLL_CONNECTED_MS];
+      else if (misses++) [here, failure] = [null, ""]; // A single lost response does not mean that the device is out of range.
       state = "";
     }
     transfers = [];
     render();
-    await pause(here ? POLL_CONNECTED_MS : POLL_SEARCHING_MS);
+    await pause(waitMs);
   }
 }
 
@@ -242,94 +229,11 @@ async function run() {
 function onResume() {
   if (document.hidden) return;
   activeRequest?.abort();
+  visit.hasRetriedWrites = false; // The user may have freed some space meanwhile.
   wake();
 }
 document.addEventListener("visibilitychange", onResume);
 addEventListener("pageshow", onResume);
-
-// --- Rendering -------------------------------------------------------------------------------------------------------
-
-const canvas = document.createElement("canvas").getContext("2d");
-canvas.font = `700 100px ${getComputedStyle(document.body).fontFamily}`;
-canvas.fontStretch = "condensed";
-const widthInEm = (text) => canvas.measureText(text).width / 100;
-const decimals = () => about.decimals ?? 2;
-const amount = (minor) => (minor / 10 ** decimals()).toFixed(decimals()).replace(/\B(?=(\d{3})+(?!\d))/g, "\u2009");
-const clock = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
-const list = (names) => names.length < 3 ? names.join(" and ") : `${names.length} bars`;
-
-function currentStatus() {
-  const downloading = transfers.filter((chunk) => chunk.direction === "download" && chunk.open);
-  const uploading = transfers.filter((chunk) => chunk.direction === "upload" && chunk.open);
-  const withMoney = moneyChunks(), open = withMoney.filter((chunk) => chunk.open), bars = [...new Set(open.map((chunk) => chunk.bar))];
-  const sum = total(open) ? amount(total(open)) : "";
-  if (downloading.length) {
-    const incoming = total(downloading);
-    return { word: "Taking: stay here", sum: amount(incoming), part: [total(open), incoming], say: `from ${list([...new Set(downloading.map((chunk) => chunk.bar))])}.` };
-  }
-  if (uploading.length) {
-    const outgoing = total(longestVersions(uploading));
-    return { word: "Handing over: stay here", sum: amount(outgoing), part: [total(open) - outgoing, outgoing], say: `to ${here.place}.` };
-  }
-  if (open.length && open.every((chunk) => chunk.gate)) {
-    return { word: "Handed over", sum, say: "The gate has all of it, and this phone keeps its copy until the money has arrived. This page says so." };
-  }
-  if (open.length && here) {
-    return { light: "amber", word: "TO THE GATE", sum, say: `You have all of it. Carry it to the gate: it is only at ${list(bars)} and on this phone.` };
-  }
-  if (open.length) return { word: "No bar near", sum, say: "You still carry this. Walk on to the gate, and keep this page open there." };
-  if (withMoney.length) return { light: "green", word: "ARRIVED", sum: amount(total(withMoney)), say: "All of it has arrived. This phone may forget it." };
-  if (here) return { word: "Nothing to carry", sum: "", say: `All that was sold at ${here.place} is safe, or nothing was sold yet. Stay, or come back later.` };
-  return { word: "No bar near", sum: "", say: "Join the Wi-Fi of a bar, and keep this page open." };
-}
-
-function render() {
-  const { light = "plain", word, sum, part, say } = currentStatus(), faces = element(".faces");
-  faces.dataset.light = light;
-  faces.classList.toggle("verdict", light !== "plain");
-  faces.style.setProperty("--word", widthInEm(word));
-  faces.style.setProperty("--sum", widthInEm(sum));
-  document.documentElement.style.setProperty("--unit", JSON.stringify(about.currency ?? ""));
-  element("use").setAttribute("href", `#${light}`);
-  element("#word").textContent = word;
-  element("#unit").textContent = sum && about.currency;
-  element("#sum").textContent = sum;
-  element("#money").hidden = !part;
-  part?.forEach((share, at) => element("#money").children[at].style.setProperty("--part", Math.max(share, 0)));
-  element("#say").textContent = say;
-  element("#say").style.setProperty("--fit", 1 / Math.sqrt(say.length));
-  element("#place").textContent = here ? `${here.place}, ${here.zone}` : about.event ?? "";
-  element("#phone").textContent = `phone ${phone.slice(0, 4)}`;
-  element("#remark").hidden = !remark;
-  element("#remark").textContent = remark;
-  renderTable();
-}
-
-function renderTable() {
-  const bars = new Map();
-  for (const chunk of moneyChunks()) bars.set(chunk.bar, [...bars.get(chunk.bar) ?? [], chunk]);
-  const lines = [...bars].map(([bar, chunks]) => {
-    const open = chunks.filter((chunk) => chunk.open), listed = open.length ? open : chunks;
-    const when = !open.length ? "arrived" : open.every((chunk) => chunk.gate) ? "at the gate" : clock(Math.min(...open.map((chunk) => chunk.taken)));
-    return [bar, when, total(listed) ? amount(total(listed)) : "records"];
-  });
-  const row = (cell, texts) => {
-    const tableRow = document.createElement("tr");
-    texts.forEach((text) => tableRow.appendChild(document.createElement(cell)).textContent = text);
-    return tableRow;
-  };
-  element("#bars").replaceChildren(...lines.length ? [row("th", ["From", "Since", about.currency ?? ""])] : [], ...lines.map((line) => row("td", line)));
-}
-
-// --- File export and import, for when the browser cannot reach the next device ---------------------------------------
-
-async function pack() {
-  const chunks = [...carried.values()], parcels = [];
-  for (const chunk of chunks) parcels.push(await get("parcels", [venue, chunk.name]));
-  const sized = chunks.map((chunk, at) => ({ ...chunk, length: parcels[at]?.byteLength ?? 0 }));
-  const head = JSON.stringify({ tapmesh: "bundle", version: 1, venue, pieces: sized.filter((chunk) => chunk.length) });
-  return new Blob([head, "\n", ...parcels.filter(Boolean)]);
-}
 
 async function save() {
   const link = document.createElement("a");
@@ -339,31 +243,22 @@ async function save() {
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }
 
-async function load(file) {
-  const data = new Uint8Array(await file.arrayBuffer()), end = data.indexOf(10);
-  let head = null;
-  try { head = JSON.parse(new TextDecoder().decode(data.subarray(0, end))); } catch { /* reported below */ }
-  if (head?.tapmesh !== "bundle" || head.version !== 1) throw new Error(`${file.name} is no file of this page: nothing was taken from it.`);
-  let at = end + 1, taken = 0;
-  for (const { length, ...chunk } of head.pieces) {
-    if (at + length > data.length) throw new Error(`${file.name} ends too early: ${taken} of ${head.pieces.length} pieces were taken.`);
-    await storeChunk({ ...chunk, venue: head.venue, gate: false }, data.slice(at, at += length).buffer);
-    taken += 1;
-  }
-  if (!venue || head.venue === venue) await openVenue(head.venue);
-  return `${taken} pieces were taken from ${file.name}.`;
-}
+let noticeTimer = 0;
 
-element("#save").addEventListener("click", save);
-element("#load").addEventListener("click", () => element("#file").click());
-element("#file").addEventListener("change", async () => {
+async function onFileChosen() {
   const [file] = element("#file").files;
   if (!file) return;
-  remark = await load(file).catch((error) => error.message);
+  fileNotice = await load(file).catch((error) => error.message);
+  clearTimeout(noticeTimer);
+  noticeTimer = setTimeout(() => { fileNotice = ""; }, FILE_NOTICE_MS);
   element("#file").value = "";
   state = "";
   render();
   wake();
-});
+}
 
-initialise().catch(() => { remark = "This browser keeps nothing: leave its private mode, or free some space."; }).then(run);
+element("#save").addEventListener("click", save);
+element("#load").addEventListener("click", () => element("#file").click());
+element("#file").addEventListener("change", onFileChosen);
+
+initialise().then(run);

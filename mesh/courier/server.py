@@ -48,7 +48,9 @@ from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
 from mesh.web.server import serve_client
 
-FILES: Final = {"/": "phone.html", "/phone.css": "phone.css", "/phone.js": "phone.js"}
+FILES: Final = {"/": "phone.html"} | {
+    f"/{name}": name for name in ("phone.css", "phone_storage.js", "phone_view.js", "phone.js")
+}
 ACCESS_POINT_HOSTNAME: Final = "carry.internal"
 """The DNS name that every access point may use in addition to its address."""
 REQUEST_BYTES_MAX: Final = SUMMARY_BYTES_MAX
@@ -161,6 +163,7 @@ class PhoneServer:
             "forwards": Role.GATEWAY in device.certificate.roles,
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
+            "summaries": True,
             "state": f"{device.node.frontier.digest().hex()[:16]}.{self._partial_plans}",
         }
 

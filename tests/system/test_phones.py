@@ -160,8 +160,8 @@ def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list
     packed = "pack().then(async file => new File([await file.arrayBuffer()], 'carried'))"
     emptied = "deleteChunks([...carried.keys()]).then(() => openVenue(venue))"
     taken = page.run(f"{packed}.then(file => {emptied}.then(() => load(file)))")
-    assert (taken, page.run("carried.size")) == (f"{count} pieces were taken from carried.", count)
-    assert "no file of this page" in page.run("load(new File(['beer'], 'prices.csv')).catch(error => error.message)")
+    assert (taken, page.run("carried.size")) == (f"{count} chunks were loaded from carried.", count)
+    assert "not saved by this page" in page.run("load(new File(['beer'], 'prices.csv')).catch(error => error.message)")
     before = status(south.running)["entries"]
     phone.walk("south")
     page.until("remark.includes('modified in transit')")

@@ -59,7 +59,7 @@ async def server(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Server]
 
 
 async def test_page_uses_no_external_resources(server: Server) -> None:
-    for path, marker in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone.js", b"indexedDB")):
+    for path, marker in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone_storage.js", b"indexedDB")):
         status, body = await server.request("GET", path)
         assert status == 200 and marker in body and b"https://" not in body
 

@@ -1,0 +1,148 @@
+"""Firefox and WebKit for tests, with one tab each and the same `run`, `until` and `picture` as `tests.chromium.Page`.
+
+Firefox speaks WebDriver BiDi itself. WebKitGTK needs its WebDriver server and a display. Both run in a network
+namespace, so that their ports are fixed and their own background requests go nowhere.
+"""
+
+import base64
+import http.client
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, closing
+
+from wsproto import ConnectionType, WSConnection, events
+
+from tests.chromium import PATIENCE_S, BrowserError
+
+PORT = 4444
+POLL_S = 0.05
+_PASS_SOCKET = "import socket as s; tcp = s.socket(); s.send_fds(s.socket(fileno=0), [b'.'], [tcp.fileno()])"
+
+
+class Browser(ExitStack):
+    """A browser whose processes are killed at the end of the `with` block. `inside` is put before each command."""
+
+    def __init__(self, inside):
+        super().__init__()
+        self._inside = inside
+
+    def run(self, script):
+        """Evaluate a JavaScript expression, awaiting it if it is a promise."""
+        call = f"(async () => ({script}))()"
+        result = json.loads(
+            self._await(f"{call}.then(value => ({{ value }}), e => ({{ error: `${{e}}` }})).then(JSON.stringify)")
+        )
+        if "error" in result:
+            raise BrowserError(f"{script}: {result['error']}")
+        return result.get("value")
+
+    def until(self, condition):
+        """Wait until a JavaScript expression is true."""
+        deadline = time.monotonic() + PATIENCE_S
+        while not self.run(f"(() => {{ try {{ return Boolean({condition}) }} catch {{ return false }} }})()"):
+            assert time.monotonic() < deadline, f"{condition}: the page says {self.run('document.body.innerText')!r}"
+            time.sleep(POLL_S)
+
+    def picture(self, path):
+        """Save a PNG screenshot."""
+        path.write_bytes(base64.b64decode(self._screenshot()))
+
+    def _start(self, *command, environment=(), **options):
+        options = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, "start_new_session": True, **options}
+        process = subprocess.Popen([*self._inside, *command], env=os.environ | dict(environment), **options)
+        self.enter_context(process)
+        self.callback(os.killpg, process.pid, signal.SIGKILL)
+        return process
+
+    def _connect(self):
+        """Connect to the driver's port, with a socket that was created inside the namespace."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            subprocess.run([*self._inside, sys.executable, "-c", _PASS_SOCKET], stdin=theirs, check=True)
+            connection = self.enter_context(socket.socket(fileno=socket.recv_fds(ours, 1, 1)[1][0]))
+        deadline = time.monotonic() + PATIENCE_S
+        while connection.connect_ex(("127.0.0.1", PORT)):
+            assert time.monotonic() < deadline, "the browser did not start"
+            time.sleep(POLL_S)
+        connection.settimeout(PATIENCE_S)
+        return connection
+
+
+class Firefox(Browser):
+    def open(self, program, profile, address, size, preferences=()):
+        profile.mkdir(exist_ok=True)
+        lines = [f"user_pref({json.dumps(name)}, {json.dumps(value)});\n" for name, value in dict(preferences).items()]
+        (profile / "user.js").write_text("".join(lines))
+        options = ("--headless", "--no-remote", "--profile", profile, "--remote-debugging-port", str(PORT))
+        self._start(program, *options, environment={"HOME": str(profile)})
+        self._socket, self._protocol = self._connect(), WSConnection(ConnectionType.CLIENT)
+        self._socket.sendall(self._protocol.send(events.Request(f"127.0.0.1:{PORT}", "/session")))
+        self._events = self._receive_events()
+        assert isinstance(next(self._events), events.AcceptConnection)
+        self._call("session.new", capabilities={})
+        self._tab = self._call("browsingContext.create", type="tab")["context"]
+        self._call("browsingContext.setViewport", context=self._tab, viewport={"width": size[0], "height": size[1]})
+        self._call("browsingContext.navigate", context=self._tab, url=address, wait="complete")
+        return self
+
+    def _await(self, promise):
+        response = self._call("script.evaluate", expression=promise, target={"context": self._tab}, awaitPromise=True)
+        if response["type"] != "success":
+            raise BrowserError(f"{promise}: {response}")
+        return response["result"]["value"]
+
+    def _screenshot(self):
+        return self._call("browsingContext.captureScreenshot", context=self._tab)["data"]
+
+    def _call(self, method, **parameters):
+        request = json.dumps({"id": 1, "method": method, "params": parameters})
+        self._socket.sendall(self._protocol.send(events.TextMessage(request)))
+        text = ""
+        for event in self._events:
+            text += event.data
+            if event.message_finished:
+                break
+        response = json.loads(text)
+        if "error" in response:
+            raise BrowserError(f"{method}: {response}")
+        return response["result"]
+
+    def _receive_events(self):
+        while data := self._socket.recv(1 << 16):
+            self._protocol.receive_data(data)
+            yield from self._protocol.events()
+        raise BrowserError("the browser ended")
+
+
+class WebKit(Browser):
+    def open(self, driver, xvfb, profile, address, size):
+        display = self._start(xvfb, "-displayfd", "1", "-nolisten", "unix", "-nolock", stdout=subprocess.PIPE)
+        environment = {"DISPLAY": f":{int(display.stdout.readline())}", "GDK_BACKEND": "x11", "HOME": str(profile)}
+        environment |= {"LIBGL_ALWAYS_SOFTWARE": "1", "NO_AT_BRIDGE": "1", "WEBKIT_DISABLE_COMPOSITING_MODE": "1"}
+        self._start(driver, f"--port={PORT}", environment=environment)
+        self._http = self.enter_context(closing(http.client.HTTPConnection("127.0.0.1", PORT)))
+        self._http.sock, self._http.auto_open = self._connect(), False
+        self._session = ""
+        self._session = "/" + self._call("POST", "", capabilities={})["sessionId"]
+        self._call("POST", "/window/rect", width=size[0], height=size[1])
+        self._call("POST", "/url", url=address)
+        return self
+
+    def _await(self, promise):
+        return self._call("POST", "/execute/async", script=f"{promise}.then(arguments[0])", args=[])
+
+    def _screenshot(self):
+        return self._call("GET", "/screenshot")
+
+    def _call(self, method, path, **parameters):
+        self._http.request(method, f"/session{self._session}{path}", json.dumps(parameters) if parameters else None)
+        response = self._http.getresponse()
+        value = json.load(response)["value"]
+        if response.status != 200:
+            raise BrowserError(f"{path}: {value}")
+        return value
