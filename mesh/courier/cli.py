@@ -15,6 +15,7 @@ from mesh.core.kinds import Role
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
+from mesh.replication.frontier import entry_count
 from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.shell.system.files import read_file, write_new_file
 
@@ -78,7 +79,11 @@ async def walk(program: Program, zone: str) -> None:
 async def emit_status(program: Program, event: str) -> None:
     """Report the courier's zone, its peers and the amount of data on its disk."""
     device, zone = program.device, program.device.node.zone
-    entries, size = await device.replica.read(lambda store: store.size())
+    entries = entry_count(log for log_id, log in device.node.frontier.logs.items() if log_id not in device.own_logs)
+    size = sum(
+        usage.size_bytes for usage in device.node.quotas.all() if usage.device.serial != device.certificate.serial
+    )
+    await device.replica.flushed()
     names = sorted(peer.name for peer in device.node.links.values())
     program.emit(
         event,

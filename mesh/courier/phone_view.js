@@ -73,7 +73,7 @@ function storageWarning() {
     return `This phone is full. ${hasSales ? "Some sales are" : "Some data is"} only in this open page: keep it open, or free some space.`;
   }
   // A page cannot detect a private tab, but there every use is the first one.
-  return isFirstUse ? "A private tab forgets what it carries when it is closed. Use a normal tab." : "";
+  return isFirstUse ? "If this is a private tab, switch to a normal one: a private tab forgets what it carries when it is closed." : "";
 }
 
 function keyWarning() {

@@ -2,7 +2,10 @@
 
 import pytest
 
-from tests.system.bars import stored_tap_ids
+from tests.programs import Program
+from tests.released import unpack
+from tests.system.bars import NFC_PORT, stop, stored_tap_ids
+from tests.system.commands import READER
 from tests.system.test_phones import PAGE, PHONE, bars, done_at, phone
 from tests.webdriver import Firefox, WebKit
 
@@ -116,7 +119,30 @@ def test_page_without_storage_carries_sales_in_memory_and_avoids_the_notch(open_
     page.resize(*reversed(PHONE))
     page.call("Emulation.setSafeAreaInsetsOverride", insets={"left": 59, "right": 59, "bottom": 21, "top": 0})
     page.until("element('#say').getBoundingClientRect().left >= 59")
-    assert page.run(
-        "(({ right, bottom }) => innerWidth - right >= 59 && innerHeight - bottom >= 21)(element('#load').getBoundingClientRect())"
-    )
+    button = page.run("element('#load').getBoundingClientRect().toJSON()")
+    assert button["right"] <= PHONE[1] - 59 and button["bottom"] <= PHONE[0] - 21
     page.picture(tmp_path / "notch.png")
+
+
+@pytest.mark.parametrize(("release", "first"), [("68aeeda", "north"), ("ecbf8007", "north"), ("68aeeda", "south")])
+def test_either_page_carries_between_a_released_bar_and_this_version(release, first, bars, phone, programs, tmp_path):
+    """The south bar runs the release. The phone keeps the page of the bar that it visits first."""
+    north, south = bars
+    for bar in bars:
+        top_up(bar)
+    stop([south])
+    tree = unpack(release, tmp_path / "release")
+    wrapper = (*south.host.namespace.inside, "env", f"--chdir={tree}", f"PYTHONPATH={tree}")
+    options = ("--dir", south.directory, "--device", f"udp:127.0.0.1:{NFC_PORT}", "--json", "--until-eof", "--phones")
+    south.reader = programs.enter_context(Program("tests.system.inside:enter", *wrapper, "--", READER, "run", *options))
+    south.reader.until("phones")
+    phone.walk(first)
+    page = phone.open()
+    for zone in (first, "south", "north", "south"):
+        phone.walk(zone)
+        done_at(page, zone)
+    assert north.paid <= stored_tap_ids(south) and south.paid <= stored_tap_ids(north)
+    until_carrying(page, "40.00")
+    if first == "north":
+        own, derived = page.run("['bar north', 'bar south'].map(at => summaries.find(one => one.place === at).text)")
+        assert set(own.split()) <= set(derived.split()), "the page derives the summary that the release cannot give"
