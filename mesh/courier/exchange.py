@@ -23,7 +23,7 @@ from mesh.replication.frontier import Frontier, LogState
 from mesh.replication.node import Node
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 
-ROUND_BYTES_MAX: Final = 3_000_000
+ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
 
 

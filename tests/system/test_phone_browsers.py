@@ -4,7 +4,7 @@ import pytest
 
 from tests.programs import Program
 from tests.released import unpack
-from tests.system.bars import NFC_PORT, stop, stored_tap_ids
+from tests.system.bars import NFC_PORT, stop, stored_logs, stored_tap_ids
 from tests.system.commands import READER
 from tests.system.test_phones import PAGE, PHONE, bars, done_at, phone
 from tests.webdriver import Firefox, WebKit
@@ -51,7 +51,8 @@ def top_up(bar):
 
 
 def until_carrying(page, amount):
-    page.until(f"element('#word').textContent === 'TO THE GATE' && element('#sum').textContent === {amount!r}")
+    text = "document.querySelector('#{}').textContent".format
+    page.until(f"{text('word')} === 'TO THE GATE' && {text('sum')} === {amount!r}")
 
 
 @pytest.mark.parametrize("engine", ["chromium", "firefox", "webkit"])
@@ -138,11 +139,12 @@ def test_either_page_carries_between_a_released_bar_and_this_version(release, fi
     south.reader.until("phones")
     phone.walk(first)
     page = phone.open()
-    for zone in (first, "south", "north", "south"):
+    page.until("here && state === here.state")
+    for zone in ("south", "north", "south"):
         phone.walk(zone)
-        done_at(page, zone)
+        page.until(f"here?.place === 'bar {zone}' && state === here.state")
     assert north.paid <= stored_tap_ids(south) and south.paid <= stored_tap_ids(north)
     until_carrying(page, "40.00")
     if first == "north":
-        own, derived = page.run("['bar north', 'bar south'].map(at => summaries.find(one => one.place === at).text)")
-        assert set(own.split()) <= set(derived.split()), "the page derives the summary that the release cannot give"
+        derived = page.run("summaries.find(summary => summary.place === 'bar south').text").split()
+        assert {name.split(".")[0] for name in derived} >= set(stored_logs(north)), "the page derives its summary"
