@@ -64,8 +64,11 @@ class OnlineChecksView:
         """Return True if this response, or a newer one from its signer, is known. Raise `PeerError` if it is
         invalid.
         """
+        claimed = decode_check_response(data)
+        responses = self._responses.get(claimed.card + claimed.record_hash) or ()
+        if any(response.data == data for response in responses):
+            return True  # A restarted gateway asks about every response of the event, so skip the signature.
         verified = verify_check_response(data, self._root)
-        responses = self._responses.get(verified.answer.card + verified.answer.record_hash) or ()
         return any(
             response.signer.serial == verified.signer.serial and _precedence(response) >= _precedence(verified)
             for response in responses
