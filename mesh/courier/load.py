@@ -28,6 +28,8 @@ from mesh.replication.frontier import Segment
 
 LOAD_BYTES_MAX: Final = 20_000_000
 TIER_SHARE: Final = 0.75
+SPARE_SHARE: Final = 1 / 3
+"""Once the needs of another zone are known, at most this much of the budget goes to guesses."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
 
@@ -67,12 +69,15 @@ class Load:
         self._logs, self._index, self._stores = logs, index, stores
         self._carried, self._stored = carried, stored
         self._room_bytes = budget_bytes
+        self._spare_bytes_max = int(budget_bytes * SPARE_SHARE)
+        self._ranks: dict[ChunkName, int] = {}
+        """The number of the stage that selected each download."""
         self._cost_min = budget_bytes // PARCELS_PER_PHONE_MAX + 1
         """Charging at least this much for a chunk also limits their number."""
         self._key_chunks = {log_id: chunks for log_id, log in logs.items() if (chunks := key_chunks(log))}
         self._parts: dict[tuple[bytes, int], list[_Part]] = {}
         for name in sorted(carried):
-            if name.log_id in logs and not self._is_key_range(name.log_id, name.first_seq, name.last_seq):
+            if name.log_id in logs and not self._is_key_chunk(name):
                 for segment in index.covered_by(stores, logs[name.log_id].state, name):
                     self._add_part(name, segment)
 
@@ -83,18 +88,23 @@ class Load:
         for tier in Tier:
             destinations = first + second if tier <= Tier.UNSETTLED else first
             stages.append(chain(self._add_key_chunks(tier, offer_keys), self._add_tier(tier, destinations)))
-        self._run_stages([*stages, *(self._add_tier(tier, second) for tier in Tier if tier > Tier.UNSETTLED)])
-
-    def _run_stages(self, stages: Sequence[_Steps]) -> None:
-        """Give each stage its share and then the remaining room. Keep the downloads in the order of the stages."""
-        stage_of: dict[ChunkName, int] = {}
+        spare_stages = [self._add_tier(tier, second) for tier in Tier if tier > Tier.UNSETTLED]
+        self._run(stages, TIER_SHARE)
+        withheld = max(0, self._room_bytes - self._spare_bytes_max) if known else 0
+        self._room_bytes -= withheld
         for share in (TIER_SHARE, 1.0):
-            for number, stage in enumerate(stages):
-                reserved, earlier = self._room_bytes * (1 - share), len(self.downloads)
-                while self._room_bytes >= reserved and next(stage, None) is not None:
-                    pass
-                stage_of.update((chunk.name, number) for _, chunk in self.downloads[earlier:])
-        self.downloads.sort(key=lambda download: stage_of[download[1].name])
+            self._run(spare_stages, share, len(stages))
+        self._room_bytes += withheld
+        self._run(stages, 1.0)
+        self.downloads.sort(key=lambda download: self._ranks[download[1].name])
+
+    def _run(self, stages: Sequence[_Steps], share: float, first_rank: int = 0) -> None:
+        """Let each stage in turn take `share` of the remaining room."""
+        for rank, stage in enumerate(stages, first_rank):
+            reserved, earlier = self._room_bytes * (1 - share), len(self.downloads)
+            while self._room_bytes >= reserved and next(stage, None) is not None:
+                pass
+            self._ranks.update((chunk.name, rank) for _, chunk in self.downloads[earlier:])
 
     def _add_key_chunks(self, tier: Tier, offer: bool) -> _Steps:
         for log_id, chunks in self._key_chunks.items():
@@ -159,9 +169,12 @@ class Load:
 
         read = partial(self._index.chunk_at, self._stores, log.state)
         chunk = read(Segment(segment.branch, first_seq, segment.last_seq))
-        if chunk and first_seq > lowest and self._is_key_range(log.state.log_id, first_seq, chunk.name.last_seq):
-            chunk = read(Segment(segment.branch, first_seq - 1, segment.first_seq))  # Avoid the key chunk's name.
-        return read(segment) if chunk and chunk.name.last_seq < segment.first_seq else chunk
+        if chunk and (chunk.name.last_seq < segment.first_seq or self._is_key_chunk(chunk.name)):
+            chunk = read(segment)
+        if chunk and segment.first_seq > lowest and self._is_key_chunk(chunk.name):
+            # Start one entry earlier to get another name. Any two entries fit into a chunk.
+            chunk = read(Segment(segment.branch, segment.first_seq - 1, segment.first_seq))
+        return chunk
 
     def _keep(self, tier: Tier, log: LogSnapshot, part: _Part) -> bool:
         """Select a chunk that is on the phone. One that this device lacks is kept anyway, and is not charged."""
@@ -188,8 +201,8 @@ class Load:
     def _add_part(self, name: ChunkName, segment: Segment) -> None:
         self._parts.setdefault((name.log_id, segment.branch), []).append(_Part(name, segment))
 
-    def _is_key_range(self, log_id: bytes, first_seq: int, last_seq: int) -> bool:
-        return log_id in self._key_chunks and is_key_range(self._key_chunks[log_id], first_seq, last_seq)
+    def _is_key_chunk(self, name: ChunkName) -> bool:
+        return is_key_range(self._key_chunks.get(name.log_id, []), name.first_seq, name.last_seq)
 
 
 def _fair_share(queues: Iterable[_Steps]) -> _Steps:

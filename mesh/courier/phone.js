@@ -60,6 +60,7 @@ async function visitDevice() {
     await openVenue(device.venue);
   }
   here = device;
+  if (!visit.isSynced) render();
   if (!visit.hasRetriedWrites) await retryWrites();
   visit.hasRetriedWrites = true;
   if (device.state === state) return POLL_CONNECTED_MS;

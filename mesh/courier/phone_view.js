@@ -62,7 +62,7 @@ function currentStatus() {
   }
   if (open.length) return { word: "No bar near", sum, say: "You still carry this. Walk on to the gate, and keep this page open there." };
   if (withMoney.length) return { light: "green", word: "ARRIVED", sum: amount(total(withMoney)), say: "All of it has arrived. This phone may forget it." };
-  if (here) return { word: "Nothing to carry", sum: "", say: `All that was sold at ${here.place} is safe, or nothing was sold yet. Stay, or come back later.` };
+  if (here) return { word: "Nothing to carry", sum: "", say: `No sales at ${here.place} need to go to the gate. The other bars still get its updates when you visit them.` };
   return { word: "No bar near", sum: "", say: "Join the Wi-Fi of a bar, and keep this page open." };
 }
 

@@ -13,10 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from enum import IntEnum, auto
-from functools import lru_cache
 from typing import Final, TypeAlias
 
-from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
 from mesh.courier.key_chunks import is_manager_log
@@ -79,7 +77,7 @@ def _tier_of(log: LogSnapshot) -> Tier:
 
 
 def _queue(tier: Tier, logs: list[LogSnapshot], destination: Destination) -> Queue:
-    for log in sorted(logs, key=lambda log: _opened_ms(log.state.genesis.entry), reverse=tier is not Tier.UNSETTLED):
+    for log in sorted(logs, key=lambda log: log.state.genesis.time_ms, reverse=tier is not Tier.UNSETTLED):
         gaps, room = destination.missing[log.state.log_id], DETACHED_MAX - destination.detached[log.state.log_id]
         for segment in _ordered_ranges(tier, log, sorted(gaps, key=lambda gap: -gap.last_seq), room):
             yield log, segment
@@ -120,9 +118,3 @@ def _cells(segments: Iterable[Segment], *, backwards: bool = False) -> Iterator[
             for start in reversed(starts) if backwards else starts:
                 last_seq = min(start + CELL_ENTRIES - 1, segment.last_seq)
                 yield Segment(segment.branch, max(start, segment.first_seq), last_seq)
-
-
-@lru_cache(maxsize=8192)
-def _opened_ms(genesis_entry: bytes) -> int:
-    """Return when a log was opened. The time is only compared with those of the same author's other logs."""
-    return decode_entry(genesis_entry).time_ms

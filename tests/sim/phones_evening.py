@@ -18,6 +18,7 @@ import click
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Role
+from mesh.entries.tap_body import decode_tap
 from mesh.planning import contacts
 from mesh.planning.clone import CloneSample
 from mesh.planning.figures import Quantiles, draw_samples
@@ -132,14 +133,21 @@ class Tap:
 
 
 def _watch(taps: list[Tap], world: World) -> None:
-    sold: dict[tuple[bytes, int], tuple[str, float]] = {}
+    sold: dict[bytes, tuple[str, float]] = {}
+    arrived: set[bytes] = set()
 
     def on_batch_stored(device: str, batch: EntryBatch, is_own: bool) -> None:
-        found = [(batch.log_id, fields[2]) for fields in batch.fields if fields[5] == Kind.TAP]
+        found = [decode_tap(fields[6]).tap_id for fields in batch.fields if fields[5] == Kind.TAP]
         if is_own:
             sold.update(dict.fromkeys(found, (world.devices[device].zone, world.clock.now)))
         elif Role.GATEWAY in world.devices[device].certificate.roles:
-            taps.extend(Tap(*sold.pop(tap), world.clock.now) for tap in found if tap in sold)
+            for tap_id in (tap_id for tap_id in found if tap_id not in arrived):
+                arrived.add(tap_id)
+                if tap_id not in sold:  # The power failed after the commit, before the device could report it.
+                    if (paid := world.truth.paid.get(tap_id)) is None:
+                        continue
+                    sold[tap_id] = world.devices[paid.device].zone, paid.at_s
+                taps.append(Tap(*sold[tap_id], world.clock.now))
 
     world.observers.append(on_batch_stored)
 

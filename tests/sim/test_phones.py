@@ -37,6 +37,14 @@ def test_interrupted_transfers_and_cleared_storage_lose_no_payment() -> None:
     assert all(outcome.fired[what] > 5 for what in ("phone_left", "phone_killed", "phone_emptied"))
 
 
+def test_sales_settle_although_phones_hold_only_a_part_of_the_history() -> None:
+    scenario = parse_scenario(INTERRUPTED)
+    phones = replace(scenario.phones, rate_kbit_s=2000.0, load_bytes=40_000)
+    outcome = play(replace(scenario, phones=phones), 1)
+    assert outcome.violations == ()
+    assert outcome.paid > 50
+
+
 def scale_down(scenario: Scenario) -> Scenario:
     """Scale down to one hour, six zones and two phones, without faults that the planner does not model."""
     zones = tuple(replace(zone, tills=zone.gateways) for zone in scenario.zones[:6])

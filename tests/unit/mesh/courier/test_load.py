@@ -88,14 +88,15 @@ async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
     site.log("bar", 500, lane=Lane.TELEMETRY)
     little, much = site.log("kiosk", 1, settled=False), site.log("stage", 3, settled=False)
     phone = Phone(budget=BUDGET)
-    await phone.visit(site.near, site.far)
-
-    offers = list(phone.offers.values())
+    await phone.visit(site.near)
+    offers = phone.downloaded
     assert sum(offer["bytes"] for offer in offers) <= BUDGET and held_bytes(phone) > 0.8 * BUDGET
     assert all(len(phone.parcels[name]) <= phone.offers[name]["bytes"] for name in phone.parcels)
     assert [offer["urgent"] for offer in offers[:2]] == [True, False]
     assert logs_of(offers[:3]) == [gateway.log_id, much.log_id, little.log_id]
     assert [log for log in logs_of(offers[3:]) if log in site.settled][:2] == [taps.log_id, gateway.log_id]
+
+    await phone.visit(site.far)
     assert has_all(site.far, little, much) and not has_entry(site.far, taps, 1) and not has_entry(site.far, gateway, 1)
     assert all(has_entry(site.far, log, seq) for log, seq in ((gateway, 301), (gateway, 1001), (taps, 1500)))
 
@@ -174,6 +175,16 @@ async def test_visit_reads_the_budget_and_then_only_what_is_new(site, monkeypatc
     site.grow(log, 1)
     await phone.visit(site.near)
     assert len(phone.downloaded) == 1 and sum(read) < 3 * CELL_ENTRIES
+
+
+@pytest.mark.full
+async def test_phone_takes_little_when_the_other_zone_is_known_to_have_everything(site):
+    log, phone = site.log("bar", 2000), Phone(budget=BUDGET)
+    store(site.far, log)
+    await phone.visit(site.far)
+    phone.parcels.clear()
+    await phone.visit(site.near)
+    assert 0 < held_bytes(phone) <= BUDGET / 3
 
 
 @pytest.mark.full
