@@ -117,6 +117,8 @@ class EntryBatch:
     ids: Sequence[bytes]
     received: bytes | None = field(default=None, compare=False, repr=False)
     """The encoding in which the batch arrived, cached to avoid encoding it again."""
+    is_signed: bool = field(default=False, compare=False, repr=False)
+    """True if every signature is already known to be valid."""
 
     @property
     def blob(self) -> bytes:
@@ -144,11 +146,15 @@ class EntryBatch:
 
     def tail(self, count: int) -> EntryBatch:
         """Return the batch without its first `count` entries."""
-        return EntryBatch(self.log_id, self.entries[count:], self.fields[count:], self.ids[count:])
+        return EntryBatch(
+            self.log_id, self.entries[count:], self.fields[count:], self.ids[count:], None, self.is_signed
+        )
 
     def front(self, count: int) -> EntryBatch:
         """Return the first `count` entries."""
-        return EntryBatch(self.log_id, self.entries[:count], self.fields[:count], self.ids[:count])
+        return EntryBatch(
+            self.log_id, self.entries[:count], self.fields[:count], self.ids[:count], None, self.is_signed
+        )
 
 
 def encode_genesis(certificate_der: bytes, nonce: bytes, lane: Lane, known_heads: Sequence[KnownHead]) -> bytes:
@@ -252,6 +258,8 @@ def verify_tip(run: EntryBatch, log_key: bytes) -> None:
 
 def first_bad_signature(run: EntryBatch, log_key: bytes) -> int | None:
     """Verify every signature in a batch. Return the seq of the first invalid one, or None."""
+    if run.is_signed:
+        return None
     for seq, entry in enumerate(run.entries, run.first_seq):
         try:
             verify_signature(entry, log_key)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import nacl.bindings
@@ -118,7 +118,7 @@ def _verify_chunk(name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root
         raise BadParcel("the chunk's entries do not match its name")
     if first_bad_signature(batch, genesis.certificate.log_key) is not None:
         raise BadSignature(f"an entry of {genesis.certificate.name!r} in the chunk has a bad signature")
-    return BatchImported(genesis, batch)
+    return BatchImported(genesis, replace(batch, is_signed=True))
 
 
 def _associated_data(name: ChunkName, venue_id: bytes) -> bytes:

@@ -291,6 +291,7 @@ class Ingester:
         on_disk: bool = False,
     ) -> None:
         """Emit `Accepted` and do the bookkeeping. `on_disk` marks our own entries, which are already durable."""
+        verified = verified or batch.is_signed
         effects.append(
             events.Accepted(
                 batch, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk
