@@ -1,7 +1,7 @@
-"""Compact in-memory storage for a wristband's transactions.
+"""Compact storage for a wristband's transactions.
 
-The transactions are concatenated into one byte string (`held` below) at 103 bytes each, so that 400,000 of them fit
-into the memory of a small board.
+The transactions are concatenated into one byte string (`held` below) at 103 bytes each, which is one row of
+the checkpoint.
 """
 
 from __future__ import annotations
