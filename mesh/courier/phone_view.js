@@ -43,14 +43,16 @@ function transferStatus(open) {
     const incoming = total(downloading);
     return { word: "Taking: stay here", sum: amount(incoming), part: [total(open), incoming], say: `from ${barsOf(downloading)}.` };
   }
-  const remaining = transfers.length ? ` ${visit.hasMore ? "More than " : ""}${megabytes(transfers)} MB to go.` : "";
+  // A round lists all uploads, but only the next downloads.
+  const isCounted = transfers[0]?.direction === "upload" || (transfers.length && !visit.hasMore);
+  const remaining = isCounted ? ` About ${megabytes(transfers)} MB to go.` : "";
   return { word: "Updating: stay here", sum: "", say: `Exchanging recent taps and settlement updates with ${here.place}.${remaining}` };
 }
 
 function currentStatus() {
   const withMoney = moneyChunks(), open = withMoney.filter((chunk) => chunk.open);
   const sum = total(open) ? amount(total(open)) : "";
-  if (here && failure) return { word: "Exchange failed", sum, say: `Stay here: this page keeps trying. ${failure}` };
+  if (here && failure) return { word: "Exchange failed", sum, say: `Stay here: this page keeps trying. Reason: ${failure}` };
   if (here && !visit.isSynced) return transferStatus(open);
   if (open.length && open.every((chunk) => chunk.gate)) {
     return { word: "Handed over", sum, say: "The gate has all of it, and this phone keeps its copy until the money has arrived. This page says so." };
