@@ -290,9 +290,9 @@ STATUS_MISSING_LOGS_MAX: Final = 256
 PARCEL_BYTES_MAX: Final = BATCH_BYTES_MAX + 2 * ENTRY_BYTES_MAX
 """An encrypted chunk: a batch, its log's genesis, and encryption overhead."""
 PARCELS_PER_PHONE_MAX: Final = 4096
-"""Encrypted chunks on one phone: two million taps."""
+"""Encrypted chunks on one phone. A longer inventory is trimmed."""
 PHONES_INVENTORY_BYTES_MAX: Final = 512 * 1024
-"""A phone's list of chunks, with a name of at most 90 bytes for each."""
+"""A parcel in an envelope, with a key box for each device."""
 PHONES_CONNECTIONS_MAX: Final = 64
 """The next connection evicts the oldest."""
 CARRIED_INTERVAL_S: Final = 10.0
