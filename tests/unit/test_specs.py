@@ -78,8 +78,8 @@ STATED: Final = {
         f"({limits.LINK_SILENCE_S_MAX:.0f} s without",
         f"Every {limits.KEEPALIVE_S:g} s",
         f"for {limits.WANT_RETRY_S:.0f} s, it moves",
-        f"at most {fetch_scheduler.WANTS_IN_FLIGHT_PER_LINK} are open",
-        f"more than {limits.WANTS_IN_FLIGHT_PER_LINK_MAX:,} is closed",
+        f"fewer than {fetch_scheduler.WANTS_IN_FLIGHT_PER_LINK} requests",
+        f"more than {limits.WANTS_IN_FLIGHT_PER_LINK_MAX:,} open requests is closed",
     ),
     "revocation.md": (
         f"number:    1..{limits.REVOCATION_NUMBER_MAX},",
