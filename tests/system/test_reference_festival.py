@@ -20,6 +20,7 @@ import pytest
 import trio
 
 from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, SAMPLE_COUNTS, DeviceName, FestivalSize, Sample
 from mesh.bench.festival.run import prepare_festival
@@ -32,12 +33,12 @@ from tests.ondisk.event import wait_until
 from tests.programs import run_ok
 from tests.system.bars import Bar, clone
 from tests.system.commands import GATEWAY, SETTLEMENT, TAPMESH
-from tests.system.deployment import ledger_report
 from tests.system.lan import INTERFACE, lan
 from tests.system.test_operator_actions_by_phone import LEDGER, present
 from tests.system.test_phones import Phone, until_headline
 
 PRICE_MINOR = 250
+IS_VISIT_OVER = "(state === here?.state && !transfers.length)"
 IN_MAIN = f"--zone={MAIN_ZONE}"
 
 
@@ -139,8 +140,11 @@ class Evening:
 
     def finish_visit(self, page, device, headline):
         page.until(f"here?.place === '{device}'")
+        # A full load takes many transfers. Each has its own timeout, which only detects a hang.
+        while not page.run(IS_VISIT_OVER):
+            pending = page.run("transfers.length")
+            page.until(f"{IS_VISIT_OVER} || transfers.length !== {pending}")
         until_headline(page, headline)
-        page.until("state === here.state && !transfers.length")
 
     def assert_the_clone_is_caught(self):
         card = self.double_spend[0]["card"]
@@ -152,14 +156,14 @@ class Evening:
     def assert_every_sale_is_settled_once(self):
         assert is_acknowledged(self.far)
         wait_until(lambda: is_acknowledged(self.bar) and is_acknowledged(self.spare))
-        settlement = self.directory.device(DeviceName.SETTLEMENT)
-        report = ledger_report(settlement)
+        file = self.directory.device(DeviceName.SETTLEMENT) / DATABASE_FILE
+        with closing(SqliteLedger(file, self.root, read_only=True)) as ledger:
+            report = ledger_report(ledger)
+            histories = [ledger.card(bytes.fromhex(card)) for card in {sale["card"] for sale in self.sales}]
         assert report["taps"] == self.manifest.entries["TAP"] + len(self.sales)
         assert report["sales_minor"] == self.manifest.sales_minor + PRICE_MINOR * len(self.sales)
         assert len(report["conflicts"]) == SAMPLE_COUNTS[Sample.DOUBLE_SPENT] + 1
         assert (report["balanced"], report["set_aside"], report["contested"], report["missing"]) == (True, [], [], [])
-        with closing(SqliteLedger(settlement / DATABASE_FILE, self.root, read_only=True)) as ledger:
-            histories = [ledger.card(bytes.fromhex(card)) for card in {sale["card"] for sale in self.sales}]
         posted = Counter(transaction.tap_id.hex() for history in histories for transaction in history.facts)
         assert [posted[sale["tap_id"]] for sale in self.sales] == [1] * len(self.sales)
 

@@ -126,10 +126,10 @@ def _measure_sync(size: FestivalSize, report: Report) -> Figures:
 
 
 def _measure_tap(size: FestivalSize, report: Report) -> Figures:
-    """Run `bench tap`, with 5,000 taps at the reference size: as configured, then with frequent checkpoints."""
+    """Run `bench tap`, with 5,000 taps at the reference size, then half as many with frequent checkpoints."""
     workload = TapWorkload(max(20, size.sales // 80), max(1000, size.sales // 20), max(5000, size.sales // 4))
     result = measure_tap(workload, report)
-    stressed = measure_tap(replace(workload, frequent_checkpoints=True), report)
+    stressed = measure_tap(replace(workload, taps=workload.taps // 2, frequent_checkpoints=True), report)
     during = stressed["own_during_checkpoint_ms"] or {}
     return {
         "taps": result["taps"],

@@ -40,6 +40,7 @@ LINES: Final = (
     Line(Row.SPARE, "  until all signatures are verified", "{verified_cpu_s:.1f} CPU s"),
     Line(Row.SPARE, "  cost to its peer", "{peer_cpu_s:.1f} CPU s"),
     Line(Row.SPARE, "  declines known double spends after", "{double_spend_declined_cpu_s:.1f} CPU s", "first"),
+    Line(Row.SPARE, "  double spends accepted before that", "{double_spends_accepted}"),
     Line(Row.SPARE, "  says that it is behind", "{says_behind}", "yes"),
     Line(Row.SPARE, "  stale copies accepted meanwhile", "{stale_accepted} of {stale_presented}"),
     Line(Row.PHONE, "phone: first answer", "{answer_cpu_s:.1f} CPU s, {answer_wall_s:.1f} s", "1 s"),
