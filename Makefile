@@ -37,7 +37,7 @@ check: environment ## Lint, formatting, types of the source, and the directions 
 	$(BIN)/mypy
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py
 
-bench: environment ## Measure replication between two processes: 200,000 signed entries over TLS
+bench: environment ## Measure replication between two processes; docs/PERFORMANCE.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
 
 soak: environment ## The long sweeps: every test, and each property with many more examples

@@ -3,7 +3,7 @@
     run.py [TAPS]      default 20,000; half an hour on a quiet machine
     run.py --chips     a shorter run with each chip; `--chip-table FILE` prints its table
 
-`--table FILE SCREEN` formats a result of this experiment and one of experiment 015 as the table of docs/LATENCY.md.
+`--table FILE SCREEN` formats a result of this experiment and one of experiment 015 for docs/PERFORMANCE.md.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ PRINTED: Final = [
 
 @pytest.mark.proves("S2.9")
 def test_latency_budget_is_printed_by_a_command() -> None:
-    assert "LATENCY.md" in {document for document, _, _ in PRINTED}
+    assert "PERFORMANCE.md" in {document for document, _, _ in PRINTED}
 
 
 @pytest.mark.parametrize(("document", "command", "below"), PRINTED, ids=[document for document, _, _ in PRINTED])
