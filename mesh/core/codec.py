@@ -60,7 +60,7 @@ def decode_array(data: bytes, *, bytes_max: int) -> list[Value]:
 
 
 def decode_unchecked(data: bytes) -> object:
-    """Decode without the canonical check; only for callers that check every type and re-encode in bulk."""
+    """Decode without the canonical check; only for callers that check every type and the encoding in bulk."""
     return decode_all_unchecked((data,))[0]
 
 
