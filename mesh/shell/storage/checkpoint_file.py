@@ -1,6 +1,6 @@
 """``checkpoint.db``: the views' tables on disk (:mod:`mesh.views.tables`). It is a cache, and can always be deleted.
 
-Each row has a checksum, and triggers keep the sum of all checksums in the manifest. Opening reads the file once, which
+Each row has a checksum, and triggers keep the sum of all checksums in the manifest. Opening reads the whole file, which
 detects a changed, stale or missing row before anything relies on it, and leaves the pages in the system's cache.
 """
 
@@ -101,6 +101,7 @@ class CheckpointFile:
 
     def _read_rows(self, reader: StoreFile) -> int:
         """Collect the row numbers, and return the sum of the rows' checksums."""
+        reader.check()  # A scan does not use the b-tree's inner keys, but lookups do.
         total = 0
         rows: Iterator[Any] = reader.read("SELECT number, name, key, checksum, value FROM item")
         for number, name, key, checksum, value in rows:

@@ -81,7 +81,18 @@ def test_a_start_folds_only_the_tail_and_finds_a_clone_of_a_checkpointed_tap(bar
     assert bar.folded == len(second.entries)
 
 
+def misdirect_lookups(bar):
+    """Lower the first key in the table's root page, which leaves a scan of all rows intact."""
+    with closing(apsw.Connection(str(bar.checkpoint))) as db:
+        start = 4096 * (db.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'item'").get - 1)
+    data = bytearray(bar.checkpoint.read_bytes())
+    assert data[start] == 5, "an interior page"
+    data[start + int.from_bytes(data[start + 12 : start + 14]) + 4] = 1
+    bar.checkpoint.write_bytes(data)
+
+
 DAMAGE = {
+    "a changed inner key": misdirect_lookups,
     "missing": lambda bar: bar.checkpoint.unlink(),
     "empty": lambda bar: bar.checkpoint.write_bytes(b""),
     "truncated": lambda bar: bar.checkpoint.write_bytes(bar.checkpoint.read_bytes()[:-4096]),
