@@ -50,7 +50,9 @@ class Table(Generic[_Value]):
         """The values written since the last checkpoint began; None marks a deletion. Hot loops may use it directly."""
         self._saving: dict[bytes, _Value | None] = {}
         self._keys = () if saved is None else saved.keys(name)
-        self._cache: dict[bytes, _Value] | None = {} if cached else None
+        self._is_cached = cached
+        self._cache: dict[bytes, _Value] = {}
+        """Saved values. Even an uncached table keeps the last one, because a tap reads its wristband several times."""
 
     def get(self, key: bytes) -> _Value | None:
         if key in self.changed:
@@ -59,11 +61,12 @@ class Table(Generic[_Value]):
             return self._saving[key]
         if key not in self._keys:
             return None
-        if self._cache is not None and key in self._cache:
-            return self._cache[key]
-        assert self._saved is not None, "only a checkpoint takes values out of memory"
-        value = self._decode(cbor2.loads(self._saved.read(self._name, key)))
-        if self._cache is not None:
+        value = self._cache.get(key)
+        if value is None:
+            assert self._saved is not None, "only a checkpoint takes values out of memory"
+            value = self._decode(cbor2.loads(self._saved.read(self._name, key)))
+            if not self._is_cached:
+                self._cache.clear()
             self._cache[key] = value
         return value
 
@@ -130,12 +133,14 @@ class Table(Generic[_Value]):
 
     def end_save(self, saved: SavedTables) -> None:
         self._saved, self._keys = saved, saved.keys(self._name)
-        if self._cache is not None:
+        if self._is_cached:
             for key, value in self._saving.items():
                 if value is None:
                     self._cache.pop(key, None)
                 else:
                     self._cache[key] = value
+        else:
+            self._cache.clear()
         self._saving = {}
 
 
