@@ -39,7 +39,10 @@ def serve(requests: socket.socket) -> Callable[[], object]:
 
     def report_exits(*_: object) -> None:
         while status_pipes:
-            pid, status = os.waitpid(-1, os.WNOHANG)
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:  # A nested call of this handler has reaped the last child.
+                return
             if not pid:
                 return
             status_pipe = status_pipes.pop(pid, None)
