@@ -46,7 +46,7 @@ _Tenders: TypeAlias = dict[tuple[int | None, bytes], _VoucherTender]
 
 
 def _encode_tenders(tenders: _Tenders) -> object:
-    return [(*sale, tender.use, tender.about, list(tender.entries)) for sale, tender in tenders.items()]
+    return [(*sale, tender.use, tender.about, sorted(tender.entries)) for sale, tender in tenders.items()]
 
 
 def _decode_tenders(rows: Any) -> _Tenders:

@@ -44,7 +44,7 @@ class _Register:
         self.unverified = {}
 
     def bodies(self) -> list[bytes]:
-        pending = [body for claims in self.unverified.values() for _, body in claims]
+        pending = [body for claims in self.unverified.values() for _, body in sorted(claims)]
         return pending + [ack.data for ack in self.verified.values()]
 
     @classmethod

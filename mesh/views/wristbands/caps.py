@@ -129,7 +129,7 @@ class TillTotalsView:
         self._by_log: dict[bytes, DeviceCertificate] = {}
         self._totals: Table[dict[int, list[int]]] = tables.open("till totals", cached=True)
         """The fields of `TillTotals` by log key and period, as lists so that folding can update them in place."""
-        self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=list)
+        self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=sorted)
         """Entry id prefixes of the taps in those totals, in sixteen shards per log."""
 
     def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:

@@ -46,9 +46,9 @@ class WristbandState:
         """Reasons by `POSITION`."""
         self.voided: Table[bytes] = tables.open("voided sales")
         """The tap id of the voided sale, by the void's entry id prefix."""
-        self.awaited_sales: Table[set[bytes]] = tables.open("awaited sales", decode=set, encode=list)
+        self.awaited_sales: Table[set[bytes]] = tables.open("awaited sales", decode=set, encode=sorted)
         """Wristbands with a void whose sale has not arrived, by the sale's tap id."""
-        self.replaces: Table[set[bytes]] = tables.open("replaced wristbands", decode=set, encode=list)
+        self.replaces: Table[set[bytes]] = tables.open("replaced wristbands", decode=set, encode=sorted)
         """The old wristbands that each new one replaced."""
         self.virtual_records: Table[bytes] = tables.open("records after reissues")
         """Hash prefix of `record_after_reissue`, by that of the replaced record."""
