@@ -62,8 +62,11 @@ def test_each_tap_takes_effect_once_through_dead_letters_a_kill_and_a_failover(t
     bar.open_event()
     bar.sell(bands=2, sales=2)
     with postgres(require_program) as server, server.replica() as replica, Event(tmp_path) as event:
-        with gateway(bar, server.address()):
-            wait_until(lambda: server.count_taps() == 8)
+        with gateway(bar, server.address()) as program:
+            # Killed before it has stored its cursor, the gateway would resend these voids against the constraint.
+            while program.until("told")["remaining"] or server.count_taps() < 8:
+                pass
+        assert server.count_taps() == 8
         replica.lag()
         server.execute("ALTER TABLE tapmesh_tap ADD CONSTRAINT no_voids CHECK (type <> 'void') NOT VALID")
         bar.sell(bands=1, sales=2)
