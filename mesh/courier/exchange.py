@@ -29,7 +29,7 @@ ROUND_BYTES_MAX: Final = 1_500_000
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """What a phone has: its chunks, and the summaries of other devices, newest first."""
+    """A phone's chunks, and the summaries of other devices, newest first."""
 
     names: Collection[ChunkName]
     summaries: Sequence[Summary] = ()

@@ -35,7 +35,7 @@ class Summary:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """What another device lacks of this device's logs."""
+    """The parts of this device's logs that another device lacks."""
 
     missing: dict[bytes, list[Segment]] = field(default_factory=dict)
     """By log id. Each list is ascending within a branch."""

@@ -53,7 +53,7 @@ class FestivalSize:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What was generated, including the tail. `entries` and `entry_bytes` are by entry kind."""
+    """The generated totals, including the tail. `entries` and `entry_bytes` are by entry kind."""
 
     entries: dict[str, int]
     entry_bytes: dict[str, int]

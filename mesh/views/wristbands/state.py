@@ -1,4 +1,4 @@
-"""What the wristband view has folded, as tables that a checkpoint saves. Logs are named by their local numbers."""
+"""The wristband view's state, as tables that a checkpoint saves. Logs are named by their local numbers."""
 
 from __future__ import annotations
 
