@@ -112,6 +112,8 @@ TRACKED_REPLICAS_MAX: Final = 8
 # --- Wristbands and sales ---------------------------------------------------------------------------------------
 AMOUNT_MINOR_MAX: Final = 2**31 - 1
 """Largest amount or balance, in the currency's minor unit (cents)."""
+TOTAL_MINOR_MAX: Final = 2**53
+"""Largest total, such as a drawer's cash: the largest integer that every JSON parser represents exactly."""
 CARD_SLOT_BYTES_MAX: Final = 128
 CARD_SEQ_MAX: Final = 2**32 - 1
 CARD_IMAGE_BYTES_MAX: Final = 256 * 1024

@@ -56,6 +56,8 @@ class Kind(IntEnum):
     """A shift or cash drawer event: cashier change, cash in or out, or a count; money lane."""
     STOCK = 25
     """Stock delivered to or removed from bars; control lane."""
+    SUPPLEMENT = 26
+    """Further facts about the next TAP, SALE or TILL entry, such as cash rounding; money lane."""
     LATENCY = 32
     """Histograms of a reader's tap latency by stage; telemetry lane."""
 

@@ -26,6 +26,7 @@ from mesh.entries.sale import SALE
 from mesh.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
+from mesh.entries.supplement import SUPPLEMENT
 from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
 from mesh.entries.trust import FORK_PROOF, REVOCATION
@@ -34,7 +35,7 @@ from mesh.errors import PeerError
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
-    *(TAP, ABORT, BORNE, SALE, TILL),
+    *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT),
     LATENCY,
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

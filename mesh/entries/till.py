@@ -20,10 +20,7 @@ from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.fields import UINT32_MAX, is_int_in
 from mesh.errors import PeerError
-from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX
-
-_TOTAL_MAX: Final = 2**53
-"""Bound on a register's lifetime totals: the largest integer that every JSON parser represents exactly."""
+from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 
 
 class BadTill(PeerError):
@@ -89,9 +86,9 @@ def _parse_closing(value: list[Value]) -> ClosingTotals:
             is_int_in(z, 1, UINT32_MAX)
             and is_int_in(first, 0, UINT32_MAX)
             and is_int_in(last, 0, UINT32_MAX)
-            and is_int_in(expected, -_TOTAL_MAX, _TOTAL_MAX)
-            and is_int_in(total, -_TOTAL_MAX, _TOTAL_MAX)
-            and is_int_in(absolute, 0, _TOTAL_MAX)
+            and is_int_in(expected, -TOTAL_MINOR_MAX, TOTAL_MINOR_MAX)
+            and is_int_in(total, -TOTAL_MINOR_MAX, TOTAL_MINOR_MAX)
+            and is_int_in(absolute, 0, TOTAL_MINOR_MAX)
         ):
             return ClosingTotals(z, first, last, expected, total, absolute)
         case _:

@@ -1,0 +1,75 @@
+"""SUPPLEMENT: facts about the next entry of the same log, for which the TAP, SALE and TILL formats have no field.
+
+::
+
+    body = [cashier, method, reference, rounding_minor, excess_minor, ...]
+
+It is committed in one transaction with that entry, and only if it adds something. Earlier releases relay it without
+reading it. Further fields are ignored, so that later releases can add some.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.codec import decode_array, encode
+from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.fields import UINT32_MAX, is_int_in
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.errors import PeerError
+from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
+
+TOP_UP_METHODS: Final = frozenset({PaymentMethod.CASH, PaymentMethod.CARD})
+
+
+class BadSupplement(PeerError):
+    """Malformed SUPPLEMENT entry body."""
+
+
+@dataclass(frozen=True, slots=True)
+class Supplement:
+    cashier: int
+    """The cashier who made the refund or tap; 0 if nobody signed in."""
+    method: PaymentMethod = PaymentMethod.CASH
+    """How a top-up or issue was paid: one of :data:`TOP_UP_METHODS`."""
+    reference: bytes = b""
+    """The bank card terminal's response for that payment."""
+    rounding_minor: int = 0
+    """The cash that the drawer gained by rounding; negative if it lost some."""
+    excess_minor: int = 0
+    """The part of a TILL entry's amount that exceeds `AMOUNT_MINOR_MAX`."""
+
+    def encode(self) -> bytes:
+        return encode([self.cashier, int(self.method), self.reference, self.rounding_minor, self.excess_minor])
+
+
+def decode_supplement(body: bytes) -> Supplement:
+    """Decode and validate a SUPPLEMENT body, or raise :class:`BadSupplement` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [cashier, method, bytes(reference), rounding, excess, *_] if (
+            is_int_in(cashier, 0, UINT32_MAX)
+            and type(method) is int
+            and method in TOP_UP_METHODS
+            and is_int_in(rounding, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)
+            and is_int_in(excess, 0, TOTAL_MINOR_MAX)
+        ):
+            return Supplement(cashier, PaymentMethod(method), reference, rounding, excess)
+        case _:
+            raise BadSupplement("a SUPPLEMENT body must be [cashier, method, reference, rounding_minor, excess_minor]")
+
+
+def _show(supplement: Supplement) -> dict[str, DisplayValue]:
+    return {
+        "cashier": supplement.cashier,
+        "method": supplement.method.name,
+        "reference": supplement.reference.hex(),
+        "rounding_minor": supplement.rounding_minor,
+        "excess_minor": supplement.excess_minor,
+    }
+
+
+SUPPLEMENT: Final = EntryDefinition(
+    Kind.SUPPLEMENT, Lane.MONEY, lambda body, root: decode_supplement(body), _show, SELLING
+)
