@@ -11,13 +11,21 @@ from reader.payments.table import HANDLERS
 
 
 def plan_refund(
-    sale: CheckoutOrder, nonce: bytes, lines: Sequence[OrderLine] | None = None, summary: str = ""
+    sale: CheckoutOrder,
+    nonce: bytes,
+    lines: Sequence[OrderLine] | None = None,
+    summary: str = "",
+    *,
+    cashier: int = 0,
+    begun_ms: int = 0,
 ) -> CheckoutOrder:
     """Build the order that refunds `lines` of `sale`, by default all of them.
 
-    Money returns to the payments in reverse order. Tokens come last, because they can only be refunded in full.
+    `cashier` and `begun_ms` are the refund's own. Money returns to the payments in reverse order. Tokens come
+    last, because they can only be refunded in full.
     """
-    content = replace(sale.content, lines=tuple(map(_negate, sale.content.lines if lines is None else lines)))
+    negated = tuple(map(_negate, sale.content.lines if lines is None else lines))
+    content = replace(sale.content, cashier=cashier, begun_ms=begun_ms, lines=negated)
     remaining, refunds = sum(line.gross_minor for line in content.lines), []
     newest_first = sale.payments[::-1]
     for payment in sorted(newest_first, key=lambda payment: HANDLERS[payment.kind].is_token):
