@@ -6,7 +6,8 @@ publishes a version that replaces them all.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator, Mapping
+from graphlib import TopologicalSorter
 from typing import Generic, Protocol, TypeVar
 
 from mesh.core.kinds import Role
@@ -49,11 +50,7 @@ class PublishedView(Generic[ListT]):
 
     def rivals(self) -> list[ListT]:
         """Return the versions that are neither replaced nor revoked, the effective one first. Usually there is one."""
-        lists = [
-            version
-            for version, entries in self._lists.values()
-            if not all(self._trust.is_cut_off(*entry) for entry in entries)
-        ]
+        lists = self._trusted()
         replaced = {digest for version in lists for digest in version.replaces}
         return sorted(
             (version for version in lists if version.digest not in replaced), key=lambda version: version.digest
@@ -64,13 +61,32 @@ class PublishedView(Generic[ListT]):
         return next(iter(self.rivals()), None)
 
     def known(self) -> list[ListT]:
-        """Return :meth:`rivals` followed by every version ever published."""
-        return [
-            *self.rivals(),
-            *sorted((version for version, _ in self._lists.values()), key=lambda version: version.digest),
-        ]
+        """Return every version ever published, newest first: :meth:`rivals` lead, and revoked versions come last."""
+        trusted = {version.digest: version for version in self._trusted()}
+        revoked = {digest: version for digest, (version, _) in self._lists.items() if digest not in trusted}
+        return [*_newest_first(trusted), *_newest_first(revoked)]
 
     def named(self, beginning: str) -> ListT | None:
         """Return the only version whose hexadecimal digest has this prefix, or None."""
         matches = [version for digest, (version, _) in self._lists.items() if digest.hex().startswith(beginning)]
         return matches[0] if len(matches) == 1 else None
+
+    def _trusted(self) -> list[ListT]:
+        return [
+            version
+            for version, entries in self._lists.values()
+            if not all(self._trust.is_cut_off(*entry) for entry in entries)
+        ]
+
+
+def _newest_first(versions: Mapping[bytes, ListT]) -> Iterator[ListT]:
+    """Yield each version before those that it replaces. Digests break ties, and rule out cycles."""
+    sorter: TopologicalSorter[bytes] = TopologicalSorter()
+    for digest, version in versions.items():
+        sorter.add(digest)
+        for replaced in versions.keys() & version.replaces:
+            sorter.add(replaced, digest)
+    sorter.prepare()
+    while ready := sorted(sorter.get_ready()):
+        yield from (versions[digest] for digest in ready)
+        sorter.done(*ready)
