@@ -7,7 +7,7 @@ log show --raw`. Entries may be unordered, incomplete or duplicated; only their 
 if `tapmesh venue show` reports that version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md and settlement.md. Start reading at
-`audit`.
+`audit`. `sales_audit.py` implements sales.md.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache
+from graphlib import TopologicalSorter
 from hashlib import sha256
 from math import inf
 from pathlib import Path
@@ -29,14 +30,19 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
+sys.path.append(str(Path(__file__).parent))  # This file may be loaded by its path.
+import sales_audit
+
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
-GENESIS, FORK_PROOF, REVOCATION, TAP, ABORT, REIMBURSEMENT, SALE_ENTRY = 0, 1, 2, 16, 17, 21, 23
+GENESIS, FORK_PROOF, REVOCATION, CATALOGUE, TAP, ABORT, REIMBURSEMENT = 0, 1, 2, 9, 16, 17, 21
+SALE_ENTRY, TILL, SUPPLEMENT = 23, 24, 26
 CONTROL, MONEY = 0, 1
 ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
 
 # Schemas of CBOR values. A range matches an integer in it, a number matches a byte string of that length, and a slice
-# matches one within those inclusive lengths. A tuple matches a fixed array, and a list an array of any length.
+# matches one within those inclusive lengths. A tuple matches a fixed array, and a list an array of any length. A
+# set matches any of its members.
 SEQ, AMOUNT = range(2**32), range(2**31)
 POSITION = (16, SEQ, 32)
 PAYLOAD = (range(1, 2), slice(0, 16), SEQ, 32, range(2**53 + 1), range(2**16), slice(0, 32768))
@@ -44,16 +50,12 @@ GENESIS_BODY = (slice(1, 4096), 16, range(3), [POSITION])
 TAP_BODY = (16, range(7), AMOUNT, slice(0, 128), slice(1, 128), 32)
 ABORT_BODY = (16, 32)
 REIMBURSEMENT_BODY = (8, 16, 16, range(1, 2**31))
-PAYMENT_METHODS = ("wristbands", "cards", "cash", "vouchers", "gifts")
-SALE_BODY = (
-    range(1, 2),
-    range(1, 2**32),
-    16,
-    list,
-    [(range(5), range(1 - 2**31, 2**31), slice(0, 2**15))],
-    slice(0, 16),
-    SEQ,
-)
+SIGNED, NULL = range(1 - 2**31, 2**31), type(None)
+LINE = (range(4), SEQ, SIGNED, SIGNED, AMOUNT, SEQ, {range(10001), NULL}, SIGNED, {SIGNED, NULL})
+ORDER = ({0, 32}, SEQ, SEQ, int, [LINE])
+SALE_BODY = (range(1, 2), range(1, 2**32), 16, ORDER, [(range(5), SIGNED, bytes)], {0, 16}, SEQ)
+TILL_BODY = (range(1, 2), range(5), SEQ, AMOUNT, str, [int])
+SUPPLEMENT_FIELDS = (SEQ, range(1, 3), bytes, SIGNED, range(2**53 + 1))
 STATEMENT = (range(1, 2), slice(1, 20), range(1, 2**32), [POSITION], 64)
 FORK = (slice(65, 33024),) * 3
 
@@ -74,6 +76,8 @@ def matches(value: Any, schema: Any) -> bool:
         return type(value) is list and len(value) == len(schema) and all(map(matches, value, schema))
     if isinstance(schema, list):
         return type(value) is list and all(matches(item, schema[0]) for item in value)
+    if isinstance(schema, set):
+        return any(matches(value, choice) for choice in schema)
     if isinstance(schema, type):
         return type(value) is schema
     sizes = schema if isinstance(schema, slice) else slice(schema, schema)
@@ -134,6 +138,7 @@ class Entry(NamedTuple):
     log: bytes
     seq: int
     prev: bytes
+    time_ms: int
     kind: int
     body: bytes
     data: bytes
@@ -143,10 +148,10 @@ class Entry(NamedTuple):
 
 
 def parse_entry(data: bytes) -> Entry:
-    _, log, seq, prev, _, kind, body = parse(data[:-64], PAYLOAD)
+    _, log, seq, prev, time_ms, kind, body = parse(data[:-64], PAYLOAD)
     identifier = sha256(data).digest()
     require(len(log) == 16 if seq else (log, prev, kind) == (b"", bytes(32), GENESIS))
-    return Entry(identifier, log or identifier[:16], seq, prev, kind, body, data)
+    return Entry(identifier, log or identifier[:16], seq, prev, time_ms, kind, body, data)
 
 
 @dataclass
@@ -333,20 +338,15 @@ class Ledger:
     balances: Counter[bytes] = field(default_factory=Counter)
     by_device: Counter[tuple[str, Device, str]] = field(default_factory=Counter)
     """Amounts by (account, device, counterparty). The counterparty is card_liability, or suspense if untrusted."""
-    paid_with: dict[Device, Counter[str]] = field(default_factory=lambda: defaultdict(Counter))
-    """Each register's sales net of refunds, by payment method."""
+    posted_taps: set[bytes] = field(default_factory=set)
+    """The entry ids of the taps that are posted."""
+    registers: dict[Device, sales_audit.Register] = field(default_factory=dict)
     double_spends: dict[tuple[bytes, bytes], list[Tap]] = field(default_factory=dict)
     """The taps that consumed a record, by (wristband, record hash prefix)."""
 
 
 def parse_abort(entry: Entry, _: Log) -> Any:
     return parse(entry.body, ABORT_BODY)
-
-
-def parse_sale(entry: Entry, log: Log) -> Any:
-    require(bool({"reader", "till"} & log.device.roles))
-    _, _, nonce, _, tenders, _, _ = parse(entry.body, SALE_BODY)
-    return nonce, tenders
 
 
 def parse_reimbursement(entry: Entry, log: Log) -> Any:
@@ -360,8 +360,10 @@ class Aborts:
     def __init__(self, logs: dict[bytes, Log], trusted: set[bytes]) -> None:
         self.by_tap = defaultdict(list)
         self.by_record = defaultdict(list)
+        self.entry_ids = set[bytes]()
         for (entry, log), (tap_id, written) in parse_valid(parse_abort, select_entries(logs, MONEY, ABORT)):
             if entry.id in trusted:
+                self.entry_ids.add(entry.id)
                 self.by_tap[log.device.key, tap_id].append((entry, log))
                 self.by_record[written].append(log.device.key)
 
@@ -401,12 +403,10 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = 2) -> Ledger:
     for tap in deduplicator.admit([tap for tap in unaborted if tap.entry.id not in trusted or tap.operation == VOID]):
         post(ledger, tap, "suspense")
         ledger.accounts["suspense"] -= sum(change for change, _ in tap.sides.values())
-    seen = set()
-    for (_, log), (nonce, tenders) in parse_valid(parse_sale, select_entries(logs, MONEY, SALE_ENTRY)):
-        if (log.device, nonce) not in seen:
-            seen.add((log.device, nonce))
-            for kind, amount, _ in tenders:
-                ledger.paid_with[log.device][PAYMENT_METHODS[kind]] += amount
+    # A shift reports a tap that a later shift aborts, so the registers also need the aborted taps and their aborts.
+    payments = {tap.entry.id for tap in taps if tap.operation in (SALE, VOID, REFUND)}
+    aborted = payments - {tap.entry.id for tap in unaborted}
+    ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
     claims = parse_valid(parse_reimbursement, select_entries(logs, MONEY, REIMBURSEMENT))
     apply_reimbursements(
         ledger,
@@ -456,6 +456,7 @@ def find_uncorroborated(valid_taps: list[Tap], revoked: set[int]) -> set[bytes]:
 
 def post(ledger: Ledger, tap: Tap, counterparty: str) -> None:
     """Post the venue's side of a tap."""
+    ledger.posted_taps.add(tap.entry.id)
     for change, _ in tap.sides.values():
         ledger.accounts[VENUE_ACCOUNT[tap.operation]] += change
         ledger.by_device[VENUE_ACCOUNT[tap.operation], tap.log.device, counterparty] += change
@@ -529,6 +530,63 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts) -> bool:
     return False
 
 
+# -- Registers ------------------------------------------------------------------------------------------------------
+
+
+def read_registers(logs: dict[bytes, Log], admitted: set[bytes]) -> dict[Device, sales_audit.Register]:
+    """Apply the sales model to each selling device. Only the taps and aborts with an `admitted` entry id count."""
+    price_lists = select_entries(logs, CONTROL, CATALOGUE)
+    names = {sha256(entry.body).digest(): products for (entry, _), products in parse_valid(parse_names, price_lists)}
+    events = defaultdict[Device, list[sales_audit.Event]](list)
+    for log in oldest_first(logs):
+        if log.lane == MONEY and {"reader", "till"} & log.device.roles:
+            supplements = [(entry,) for entry in log.entries if entry.kind == SUPPLEMENT]
+            before = {entry.id: supplement for (entry,), supplement in parse_valid(parse_supplement, supplements)}
+            entries = [e for e in reversed(log.entries) if e.id in admitted or e.kind in (SALE_ENTRY, TILL)]
+            for (entry, *_), body in parse_valid(parse_register_entry, ((entry, log, names) for entry in entries)):
+                supplement = before.get(entry.prev, sales_audit.Supplement())
+                events[log.device].append(sales_audit.Event(entry.time_ms, body, supplement))
+    return {device: sales_audit.Register(signed) for device, signed in events.items()}
+
+
+def oldest_first(logs: dict[bytes, Log]) -> list[Log]:
+    """Put each log after those that its genesis lists. Hash links cannot form a cycle."""
+    graph = {log_id: sorted(logs[log_id].known.keys() & logs.keys()) for log_id in sorted(logs)}
+    return [logs[log_id] for log_id in TopologicalSorter(graph).static_order()]
+
+
+def parse_names(price_list: Entry, _: Log) -> dict[int, str]:
+    *_, products = parse(price_list.body, (range(1, 3), [32], [list]))
+    require(all(matches(product[:2], (SEQ, str)) for product in products))
+    return {number: name for number, name, *_ in products}
+
+
+def parse_supplement(entry: Entry) -> sales_audit.Supplement:
+    fields = parse(entry.body, list)[:5]
+    require(matches(fields, SUPPLEMENT_FIELDS))
+    cashier, method, _, rounding, excess = fields
+    return sales_audit.Supplement(cashier, method, rounding, excess)
+
+
+def parse_register_entry(entry: Entry, log: Log, names: dict[bytes, dict[int, str]]) -> Any:
+    if entry.kind == TAP:
+        tap = parse_tap(entry, log)
+        return sales_audit.Tap(tap.id, tap.operation, tap.amount)
+    if entry.kind == ABORT:
+        return sales_audit.Abort(parse_abort(entry, log)[0])
+    if entry.kind == TILL:
+        _, action, cashier, amount, _, closing = parse(entry.body, TILL_BODY)
+        require(len(closing) == (6 if action == sales_audit.COUNT else 0))
+        return sales_audit.Till(action, cashier, amount, closing[0] if closing else 0)
+    _, _, nonce, (price_list, cashier, _, _, rows), tenders, about, _ = parse(entry.body, SALE_BODY)
+    lines = [sales_audit.Line(*row) for row in rows]
+    require(bool(lines) and sum(line.gross for line in lines) == sum(amount for _, amount, _ in tenders))
+    return sales_audit.Sale(nonce, cashier, names.get(price_list, {}), lines, tenders, bool(about))
+
+
+# -- Command line ---------------------------------------------------------------------------------------------------
+
+
 def main(root_path: str, entry_paths: list[str], rules: int) -> int:
     try:
         entries = {bytes.fromhex(line) for path in entry_paths for line in Path(path).read_text().split()}
@@ -546,11 +604,13 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
         {"card": wristband.hex(), "record": consumed.hex(), "at": [tap.log.device.name for tap in taps]}
         for (wristband, consumed), taps in sorted(ledger.double_spends.items())
     ]
+    registers = {f"{device.name} ({device.serial})": register for device, register in ledger.registers.items()}
     report = {
         "entries": {"signed": ledger.entries, "passed_over": len(entries) - ledger.entries, "missing": ledger.missing},
         "accounts": ledger.accounts,
         "devices": devices,
-        "paid_with": {f"{device.name} ({device.serial})": paid for device, paid in ledger.paid_with.items()},
+        "paid_with": {name: paid for name, register in registers.items() if (paid := register.paid_with())},
+        "registers": {name: register.report() for name, register in registers.items()},
         "double_spends": double_spends,
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }
