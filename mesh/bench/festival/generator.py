@@ -46,6 +46,7 @@ SALES_PER_DAY: Final = -(-REFERENCE_SALES // 3)
 ABORT_SHARE: Final = 0.005
 VOID_SHARE: Final = 0.005
 VOUCHER_SHARE: Final = 0.01
+CASH_SHARE: Final = 0.02
 TAIL_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries
 """The worst case for a restart: the device was killed when its next checkpoint was due."""
 _SALES_PER_FLUSH: Final = 20_000
@@ -83,6 +84,7 @@ class _Festival:
         )
         self._stores = DeviceStores({venue.devices[name]: directory.device(name) for name in _REPLICATING})
         self._bars = [venue.devices[DeviceName.BAR], venue.devices[DeviceName.FAR_BAR], *venue.bars]
+        self._registers = [*self._bars, *venue.tills]
         self._wristbands = [self._trading.blank_wristband() for _ in range(size.wristbands)]
         self._next_round_ms = 0.0
 
@@ -119,12 +121,15 @@ class _Festival:
 
     def _open_day(self, *, is_first: bool) -> None:
         announcements = [(Kind.RULES, encode_rules(RULES_LATEST))] if is_first else []
-        for author in (*self._bars, *self._venue.tills, self._gateway):
+        for author in (*self._registers, self._gateway):
             author.restart()
             self._journal.commit(author, Lane.CONTROL, *announcements)
+        for register in self._registers:
+            self._trading.drawers.open(register)
 
     def _close_day(self) -> None:
-        for author in (*self._bars, *self._venue.tills):
+        for author in self._registers:
+            self._trading.drawers.count(author)
             money = author.money_log
             (end,) = end_bodies(None if money is None else money.head, ())
             self._journal.commit(author, Lane.CONTROL, (Kind.END, end.encode()))
@@ -134,6 +139,9 @@ class _Festival:
         trading, rng = self._trading, self._rng
         if rng.random() < VOUCHER_SHARE:
             trading.sell_for_voucher(bar)
+            return
+        if rng.random() < CASH_SHARE:
+            trading.sell_for_cash(bar)
             return
         guest = rng.randrange(len(self._wristbands))
         wristband = trading.fund(self._wristbands[guest])
@@ -162,6 +170,9 @@ class _Festival:
     def _finish(self) -> Manifest:
         self._save_new_guests(Sample.VALID)
         originals = self._save_new_guests(Sample.STALE)
+        for register in self._registers:  # A change of shift, since the festival is still running.
+            self._trading.drawers.count(register)
+            self._trading.drawers.open(register)
         self._acknowledger.drain()
         self._stores.finish()
         self._ledger.finish(self._acknowledger.logs.values())

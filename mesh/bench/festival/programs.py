@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-import resource
 import subprocess
+import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -23,6 +24,14 @@ TIMEOUT_S: Final = 1800.0
 """Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
 ANY_PORT: Final = f"{LOOPBACK}:0"
 _ORDER: Final = "sale 1.00"
+_MEASURING_PARENT: Final = f"""
+import resource, subprocess, sys
+code = subprocess.call(sys.argv[1:], timeout={TIMEOUT_S})
+usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+print("\\n", usage.ru_utime + usage.ru_stime, usage.ru_maxrss, file=sys.stderr)
+sys.exit(code)
+"""
+"""A small parent for a measured command. On Linux, a child's peak memory starts at that of its parent."""
 
 
 class InvalidMeasurement(LocalError):
@@ -152,13 +161,13 @@ async def peer_option(program: Program) -> str:
     return f"--peer={LOOPBACK}:{(await program.first('ready'))['port']}"
 
 
-def run_command(*arguments: str) -> tuple[float, subprocess.CompletedProcess[str]]:
-    """Run a tapmesh command, and return its CPU seconds and its result. No other child may exit meanwhile."""
-    before = _children_cpu_s()
-    result = subprocess.run(command_line(*arguments), capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
-    return round(_children_cpu_s() - before, 2), result
-
-
-def _children_cpu_s() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+def run_command(*arguments: str) -> tuple[Usage, subprocess.CompletedProcess[str]]:
+    """Run a tapmesh command to its end, and return its usage and its result."""
+    started_at, command = time.monotonic(), [sys.executable, "-c", _MEASURING_PARENT, *command_line(*arguments)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    result.stderr, _, figures = result.stderr.rstrip().rpartition("\n")
+    try:
+        cpu_s, peak_kib = map(float, figures.split())
+    except ValueError:
+        raise InvalidMeasurement(f"'{arguments[0]}' did not finish: {figures}") from None
+    return Usage(round(cpu_s, 2), round(time.monotonic() - started_at, 2), round(peak_kib * 1024 / 1e6)), result

@@ -16,6 +16,7 @@ from mesh.bench.festival import startup
 from mesh.bench.festival.generator import generate_festival
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.phone import measure_phone
+from mesh.bench.festival.reports import measure_reports
 from mesh.bench.festival.spare import measure_spare
 from mesh.bench.festival.table import Figures, Row
 from mesh.bench.machine import describe_machine
@@ -88,6 +89,9 @@ class FestivalBenchmark:
             case Row.STOPPED:
                 with self._copy(DeviceName.BAR) as copy:
                     return startup.measure_inspection(copy)
+            case Row.REPORTS:
+                with self._copy(DeviceName.BAR, DeviceName.SETTLEMENT) as copy:
+                    return measure_reports(copy)
             case Row.SYNC:
                 return _measure_sync(self._size, self._report)
             case Row.TAP:

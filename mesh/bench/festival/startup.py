@@ -65,10 +65,10 @@ def measure_inspection(directory: FestivalDirectory) -> Figures:
     """Run `status` and `doctor` on a reader that was killed."""
     bar = directory.device(DeviceName.BAR)
     append_tail(directory.tail, bar)
-    status_cpu_s, status = run_command("status", str(bar), "--json")
+    status_usage, status = run_command("status", str(bar), "--json")
     if status.returncode != EXIT_NOT_RUNNING:
         raise InvalidMeasurement(f"'status' failed: {status.stderr}")
-    doctor_cpu_s, doctor = run_command("doctor", "--dir", str(bar), "--device", "none", "--no-network")
+    doctor_usage, doctor = run_command("doctor", "--dir", str(bar), "--device", "none", "--no-network")
     if doctor.returncode != 0:
         raise InvalidMeasurement(f"'doctor' finds the reader not ready: {doctor.stdout}{doctor.stderr}")
-    return {"status_cpu_s": status_cpu_s, "doctor_cpu_s": doctor_cpu_s}
+    return {"status_cpu_s": status_usage.cpu_s, "doctor_cpu_s": doctor_usage.cpu_s}

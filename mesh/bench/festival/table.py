@@ -19,6 +19,7 @@ class Row(StrEnum):
     PHONE = "phone"
     STORAGE = "storage"
     STOPPED = "stopped"
+    REPORTS = "reports"
     SYNC = "sync"
     TAP = "tap"
 
@@ -50,6 +51,8 @@ LINES: Final = (
     Line(Row.STORAGE, "  all its files", "{reader_mb:.0f} MB"),
     Line(Row.STOPPED, "doctor of a stopped device", "{doctor_cpu_s:.1f} CPU s", "3 CPU s"),
     Line(Row.STOPPED, "status of a stopped device", "{status_cpu_s:.1f} CPU s", "3 CPU s"),
+    Line(Row.REPORTS, "settlement takings", "{takings_cpu_s:.1f} CPU s, {takings_mb} MB", "10 CPU s, 200 MB"),
+    Line(Row.REPORTS, "report of one bar", "{report_cpu_s:.1f} CPU s, {report_mb} MB", "3 CPU s"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.51 or more"),
     Line(Row.TAP, "our share of a tap, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "2.5 / 13 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "2.5 / 13 ms"),

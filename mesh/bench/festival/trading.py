@@ -1,15 +1,15 @@
-"""The entries that bars and tills write: top-ups, sales, voids, aborted taps, voucher sales and latency reports."""
+"""The entries that bars and tills write: top-ups, sales, voids, aborted taps, other sales and latency reports."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.bench.festival.authors import Author, Draft
+from mesh.bench.festival.drawers import Drawers
 from mesh.bench.festival.journal import Journal
-from mesh.bench.festival.venue import PRODUCTS, Venue
+from mesh.bench.festival.venue import CUP, PRODUCTS, Venue
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.entries.payment_methods import PaymentMethod
@@ -28,6 +28,8 @@ BALANCE_MINOR_MIN: Final = 2200
 """A guest tops up below this balance, which covers the most expensive order."""
 VOUCHER_MINOR: Final = 2500
 _BASKETS: Final = 500
+_CUP_SHARE: Final = 0.1
+"""The share of orders that include a deposit, and also of those that return one."""
 _TIMED: Final = tuple(measure for measure in Measure if measure not in {Measure.REFUSED, Measure.UNFINISHED})
 
 
@@ -48,7 +50,7 @@ class Trading:
         self._venue, self._journal, self._rng = venue, journal, journal.rng
         self._baskets = [self._basket() for _ in range(_BASKETS)]
         self._latency = _LatencyReports(journal)
-        self._receipt_numbers: Counter[Author] = Counter()
+        self.drawers = Drawers(journal)
         self.sales_minor = 0
 
     def blank_wristband(self) -> Wristband:
@@ -61,6 +63,7 @@ class Trading:
             return wristband
         operation = Operation.TOP_UP if wristband.sealed else Operation.ISSUE
         till, tap_id = self._rng.choice(self._venue.tills), self._rng.randbytes(TAP_ID_BYTES)
+        self.drawers.add_cash(till, TOP_UP_MINOR)
         return self._tap(till, wristband, operation, TOP_UP_MINOR, tap_id)
 
     def sell(self, bar: Author, wristband: Wristband) -> Wristband:
@@ -94,6 +97,12 @@ class Trading:
         tender = Tender(PaymentMethod.VOUCHER, sale.tenders[0].amount_minor, number.encode())
         self._journal.commit(bar, Lane.MONEY, (Kind.SALE, replace(sale, tenders=(tender,)).encode()))
 
+    def sell_for_cash(self, bar: Author) -> None:
+        sale = self._sale(bar, self._rng.choice(self._baskets))
+        tender = Tender(PaymentMethod.CASH, sale.tenders[0].amount_minor, b"")
+        self.drawers.add_cash(bar, tender.amount_minor)
+        self._journal.commit(bar, Lane.MONEY, (Kind.SALE, replace(sale, tenders=(tender,)).encode()))
+
     def abort_tap(self, bar: Author, wristband: Wristband) -> None:
         """Abort a tap whose wristband was removed before the write."""
         unwritten = self._next_record(bar, wristband, -PRODUCTS[0].price_minor).encode()
@@ -102,10 +111,13 @@ class Trading:
 
     def _basket(self) -> tuple[OrderLine, ...]:
         products = self._rng.sample(PRODUCTS, self._rng.choice((1, 1, 2, 3)))
-        nets = net_amounts([(product.price_minor, product.rate) for product in products])
+        items = [(LineKind.GOODS, product, 1) for product in products]
+        cups = ((LineKind.CUP_OUT, CUP, 1), (LineKind.CUP_BACK, CUP, -1))
+        items += [cup for cup in cups if self._rng.random() < _CUP_SHARE]
+        nets = net_amounts([(quantity * item.price_minor, item.rate) for _, item, quantity in items])
         return tuple(
-            OrderLine(LineKind.GOODS, item.number, 1, item.price_minor, 0, 0, item.rate, item.price_minor, net)
-            for item, net in zip(products, nets, strict=True)
+            OrderLine(kind, item.number, quantity, item.price_minor, 0, 0, item.rate, quantity * item.price_minor, net)
+            for (kind, item, quantity), net in zip(items, nets, strict=True)
         )
 
     def _sale(self, bar: Author, lines: tuple[OrderLine, ...]) -> SaleBody:
@@ -115,8 +127,7 @@ class Trading:
         tender = Tender(
             PaymentMethod.WRISTBAND, sum(line.gross_minor for line in lines), derive_tap_id(nonce, order, 0)
         )
-        self._receipt_numbers[bar] += 1
-        return SaleBody(self._receipt_numbers[bar], nonce, order, (tender,))
+        return SaleBody(self.drawers.add_receipt(bar, tender.amount_minor), nonce, order, (tender,))
 
     def _charge(self, bar: Author, wristband: Wristband, sale: SaleBody) -> Wristband:
         (paid,) = sale.tenders

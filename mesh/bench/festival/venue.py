@@ -23,6 +23,7 @@ from mesh.views.config.document import VenueConfig
 PRODUCTS: Final = tuple(
     Product(number, f"Drink {number}", "Drinks", 300 + 10 * number, 2000) for number in range(1, 41)
 )
+CUP: Final = Product(len(PRODUCTS) + 1, "Cup", "", 100, 2000)
 READERS_PER_TILL: Final = 7
 _CONFIG: Final = ConfigFields("Riverside", "EUR", 2, (FAR_ZONE, MAIN_ZONE), 10_000, event=b"", card_id_key=b"")
 _ROLES: Final = {
@@ -54,7 +55,7 @@ async def create_festival_venue(directory: FestivalDirectory, readers: int, rng:
     till_count = max(1, readers // READERS_PER_TILL)
     tills = [_enrol_key(authority, Role.TILL, number, rng) for number in range(till_count)]
     bars = [_enrol_key(authority, Role.READER, number, rng) for number in range(readers - till_count - 2)]
-    prices = Catalogue(PRODUCTS).encode()
+    prices = Catalogue((*PRODUCTS, CUP)).encode()
     async with open_manager(directory.office) as manager:
         await manager.append(Lane.CONTROL, Kind.CATALOGUE, prices)
         config = manager.venue.document()
