@@ -195,7 +195,7 @@ class BenchHardware:
 
     def _spend_air_time(self) -> None:
         """Let background work run for up to the accumulated air time, before the tap needs the event loop again."""
-        on_air_us, self._on_air_us = self._on_air_us, 0.0
+        on_air_us, self._on_air_us = max(0.0, self._on_air_us), 0.0  # A busy machine can emulate slower than air.
         began_ns, cpu_ns = time.monotonic_ns(), time.process_time_ns()
         trio.from_thread.run(self.threads.wait_for_others, on_air_us / 1_000_000)
         self.cpu_ns += time.process_time_ns() - cpu_ns
