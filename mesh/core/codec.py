@@ -10,7 +10,7 @@ and 29) would let a few hundred bytes stand for more than any memory holds, and 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, NoReturn, TypeAlias, cast
+from typing import Any, Final, NoReturn, TypeAlias, cast
 
 import cbor2
 
@@ -75,6 +75,14 @@ def decode_all_unchecked(items: Sequence[bytes]) -> list[object]:
         ]
     except (cbor2.CBORDecodeError, ValueError, ArithmeticError, LookupError, TypeError) as error:
         raise NotCanonical(f"not CBOR that is allowed here: {error.__cause__ or error}") from error
+
+
+def decode_validated(data: bytes) -> Any:
+    """Decode the first value of data that has passed validation before. Arrays come back as tuples."""
+    try:
+        return cbor2.loads(data, immutable=True)
+    except cbor2.CBORDecodeError as error:
+        raise NotCanonical(f"not CBOR that is allowed here: {error}") from error
 
 
 def _refuse_tag(*_: object) -> NoReturn:

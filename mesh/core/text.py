@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import codecs
+import csv
+from collections.abc import Iterable, Sequence
+from io import StringIO
 from typing import Final
 
 _UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
@@ -36,3 +39,10 @@ def escape_formula(text: str) -> str:
     ("'=1+1", 'Beer')
     """
     return f"'{text}" if text.startswith(_FORMULA_PREFIXES) else text
+
+
+def encode_csv(rows: Iterable[Sequence[object]]) -> bytes:
+    """Encode a table as UTF-8 with a byte order mark, without which spreadsheets guess the wrong encoding."""
+    buffer = StringIO(newline="")
+    csv.writer(buffer).writerows(rows)
+    return buffer.getvalue().encode("utf-8-sig")

@@ -15,7 +15,7 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.replication.frontier import LogState, Segment
 from mesh.shell.devices.device import Device
-from mesh.views.register.day import money_logs
+from mesh.views.sales.log_order import money_logs
 from reader.orders.intent import SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

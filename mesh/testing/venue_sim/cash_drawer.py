@@ -14,7 +14,8 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.tap_body import decode_abort, decode_tap
-from mesh.views.register.day import CASH_IN_OPERATIONS, BusinessDay, add_entry
+from mesh.views.register.day import BusinessDay, add_entry
+from mesh.views.sales.journal import CASH_IN_OPERATIONS
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice

@@ -1,60 +1,32 @@
 """A register's totals for each business day, as shown in its X (interim) and Z (end-of-day) reports.
 
-The totals come from the register's own entries in log order, so the register and any replica agree. Invariants:
+A business day groups the postings of one shift (:mod:`mesh.views.sales`), so the register and any replica agree.
 
-* Turnover, deposits and tips add up to the sum of the receipts, which equals the sum of the payments.
-* VAT is the sum of the amounts stored in the lines, and is never recomputed.
+* Turnover plus the deposits and tips that it does not contain is the sum of the receipts, and of their payments.
 * The expected cash is the opening float plus all cash movements since.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
-from graphlib import TopologicalSorter
-from typing import Protocol, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass, field, replace
+from itertools import groupby
+from operator import add
+from typing import Final
 
-from mesh.core.chain import Genesis
+from mesh.core.chain import Fields
 from mesh.core.entry import Entry
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import Kind
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, SaleBody, decode_sale
+from mesh.entries.sale import DiscountReason, LineKind, decode_sale
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.till import ClosingTotals, TillAction, TillBody, decode_till
+from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.views.sales.journal import Journal, JournalRecord, fields_of, post_shifts
+from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.views.sales.totals import SalesTotal, Tally, sum_lines, tally
 
-CASH_IN_OPERATIONS = frozenset({Operation.ISSUE, Operation.TOP_UP})
-
-
-class RegisterLog(Protocol):
-    """The attributes needed to order a device's logs."""
-
-    @property
-    def log_id(self) -> bytes: ...
-
-    @property
-    def genesis(self) -> Genesis: ...
-
-
-_Log = TypeVar("_Log", bound=RegisterLog)
-
-
-def money_logs(logs: Iterable[_Log]) -> list[_Log]:
-    """Return one device's money logs, oldest first. Each process start that sold something has its own log.
-
-    A genesis lists the device's earlier logs, newest last, but at most `KNOWN_HEADS_MAX` of them. The length of that
-    list is therefore not enough, and the logs are first sorted topologically by their immediate predecessors.
-    """
-    money = {log.log_id: log for log in logs if log.genesis.lane is Lane.MONEY}
-    predecessors = {
-        log_id: [next((head.log_id for head in reversed(log.genesis.known_heads) if head.log_id in money), log_id)]
-        for log_id, log in sorted(money.items())
-    }
-    order = TopologicalSorter(
-        {log_id: set(previous) - {log_id} for log_id, previous in predecessors.items()}
-    ).static_order()
-    # If a predecessor is missing, the number of earlier logs still shows which of two logs is older.
-    return sorted((money[log_id] for log_id in order), key=lambda log: len(log.genesis.known_heads))
+_VALIDATORS: Final[Mapping[int, Callable[[bytes], object]]] = {Kind.SALE: decode_sale, Kind.TAP: decode_tap}
 
 
 @dataclass(slots=True)
@@ -83,13 +55,24 @@ class DiscountTotal:
 
 @dataclass(slots=True)
 class CashierTotal:
+    """A cashier's receipts and their sum, then other amounts that the cashier handled, all positive."""
+
     receipts: int = 0
     minor: int = 0
+    refunds_minor: int = 0
+    """Refund receipts, which `minor` contains."""
+    credits_minor: int = 0
+    """Refunds to wristbands without a receipt."""
+    top_ups_minor: int = 0
+    paid_out_minor: int = 0
+
+    def __add__(self, other: CashierTotal) -> CashierTotal:
+        return CashierTotal(*map(add, astuple(self), astuple(other)))
 
 
 @dataclass(slots=True)
 class DrawerTotals:
-    """Cash movements other than sales, all positive."""
+    """Cash movements other than sales. They are positive unless stated otherwise."""
 
     float_minor: int = 0
     top_ups_minor: int = 0
@@ -100,6 +83,19 @@ class DrawerTotals:
     taken_out: list[tuple[int, str]] = field(default_factory=list)
     """Withdrawals as (amount, note)."""
     counted_minor: int | None = None
+    rounding_minor: int = 0
+    """Cash gained by rounding; negative if lost."""
+    carried_minor: int = 0
+    """The previous day's count."""
+    before_float_minor: int = 0
+    """The net cash that moved before the float was counted, and that the float therefore contains."""
+    sales_before_float_minor: int = 0
+    """The part of that which is neither top-ups nor payouts."""
+
+    @property
+    def opening_difference_minor(self) -> int | None:
+        """The float less the cash that it should have contained. None unless cash moved before the float."""
+        return self.float_minor - self.carried_minor - self.before_float_minor if self.before_float_minor else None
 
 
 @dataclass(slots=True)
@@ -127,6 +123,15 @@ class BusinessDay:
     total_before_minor: int = 0
     absolute_before_minor: int = 0
     absolute_minor: int = 0
+    taxed_extras_minor: int = 0
+    """The deposits and tips that have a VAT rate, and are therefore also in `rates`."""
+    unitemised_minor: int = 0
+    """Wristband sales without a receipt, less their voids."""
+    credits_minor: int = 0
+    """Refunds to wristbands without a receipt."""
+    card_top_ups_minor: int = 0
+    journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
+    """The state of :func:`add_entry`."""
 
     @property
     def sold_minor(self) -> int:
@@ -134,11 +139,34 @@ class BusinessDay:
         return sum(total.in_minor - total.back_minor for total in self.tenders.values())
 
     @property
-    def expected_minor(self) -> int:
-        """The cash that should be in the drawer."""
+    def turnover(self) -> SalesTotal:
+        """The sum of all VAT rates."""
+        total = SalesTotal()
+        for rate in self.rates.values():
+            total.add(0, rate.gross_minor, rate.net_minor)
+        return total
+
+    @property
+    def refunds_minor(self) -> int:
+        """The sum of the refund receipts, which `sold_minor` contains."""
+        return sum(cashier.refunds_minor for cashier in self.cashiers.values())
+
+    @property
+    def cash_moved_minor(self) -> int:
+        """The net cash that went into the drawer."""
         drawer, cash = self.drawer, self.tenders[PaymentMethod.CASH]
         given_out = cash.back_minor + drawer.paid_out_minor + sum(amount for amount, _ in drawer.taken_out)
-        return drawer.float_minor + cash.in_minor + drawer.top_ups_minor + drawer.put_in_minor - given_out
+        return cash.in_minor + drawer.top_ups_minor + drawer.put_in_minor + drawer.rounding_minor - given_out
+
+    @property
+    def expected_minor(self) -> int:
+        """The cash that should be in the drawer."""
+        return self.drawer.float_minor + self.cash_moved_minor - self.drawer.before_float_minor
+
+    @property
+    def difference_minor(self) -> int | None:
+        """The counted less the expected cash, or None before the count."""
+        return None if self.drawer.counted_minor is None else self.drawer.counted_minor - self.expected_minor
 
     @property
     def closing(self) -> ClosingTotals:
@@ -148,104 +176,160 @@ class BusinessDay:
 
     @property
     def is_empty(self) -> bool:
-        """True if there are no receipts and no cash to report."""
+        """True if there are no receipts and no money to report."""
         drawer = self.drawer
         cash = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor)
-        return not (self.receipts or any(cash) or drawer.taken_out)
+        other = (self.unitemised_minor, self.credits_minor, self.card_top_ups_minor)
+        return not (self.receipts or any(cash) or any(other) or drawer.taken_out)
+
+    def ties_out(self, signed: ClosingTotals | None) -> bool:
+        """True unless the register signed other totals. Earlier releases expected sales before the float twice."""
+        earlier = replace(self.closing, expected_minor=self.expected_minor + self.drawer.sales_before_float_minor)
+        return signed in {None, self.closing, earlier}
+
+
+def days_of_shifts(
+    shifts: Iterable[Sequence[JournalRecord]],
+) -> Iterator[tuple[BusinessDay, ClosingTotals | None, Sequence[JournalRecord]]]:
+    """Yield the totals, the signed totals and the records of each of a register's shifts."""
+    day = BusinessDay()
+    for records in shifts:
+        closing = _add_records(day, records)
+        yield day, closing, records
+        if closing is not None:
+            day = day_after(closing, day.drawer.counted_minor or 0)
 
 
 def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:
-    """Yield each day with its signed totals, from all of a register's money entries. The last day is open (None).
+    """Yield each day with its signed totals, from a register's money entries. The last day is open (None).
 
-    To start after a close instead, use :func:`day_after` and :func:`add_entry`.
+    The entries may start anywhere. Each day after the first count among them is complete.
     """
-    day = BusinessDay()
-    for entry in entries:
-        closing = add_entry(day, entry)
-        if closing is not None:
-            yield day, closing
-            day = day_after(closing, day.drawer.counted_minor or 0)
-    yield day, None
+    for day, closing, _ in days_of_shifts(post_shifts(map(_validated_fields, entries))):
+        yield day, closing
 
 
 def day_after(closing: ClosingTotals, counted_minor: int) -> BusinessDay:
     """Start the day that follows a close, with the counted cash as its float."""
-    day = BusinessDay(
-        closing.z + 1, total_before_minor=closing.total_minor, absolute_before_minor=closing.absolute_minor
+    drawer = DrawerTotals(counted_minor, carried_minor=counted_minor)
+    return BusinessDay(
+        closing.z + 1,
+        drawer=drawer,
+        total_before_minor=closing.total_minor,
+        absolute_before_minor=closing.absolute_minor,
     )
-    day.drawer.float_minor = counted_minor
-    return day
 
 
 def add_entry(day: BusinessDay, entry: Entry) -> ClosingTotals | None:
     """Add the next entry to `day`. Return the signed totals if the entry closes the day."""
-    match entry.kind:
-        case Kind.SALE:
-            _add_sale(day, decode_sale(entry.body))
-        case Kind.TAP:
-            tap = decode_tap(entry.body)
-            if tap.operation in CASH_IN_OPERATIONS:
-                day.drawer.top_ups_minor += tap.amount_minor
-            elif tap.operation is Operation.PAYOUT:
-                day.drawer.paid_out_minor += tap.amount_minor
-        case Kind.TILL:
-            till = decode_till(entry.body)
-            _add_till(day, till, entry.time_ms)
-            return till.closing
+    posted = day.journal.post(_validated_fields(entry))
+    return _add_records(day, [*posted, *day.journal.flush()])
+
+
+def _validated_fields(entry: Entry) -> Fields:
+    if entry.kind in _VALIDATORS:
+        _VALIDATORS[entry.kind](entry.body)
+    return fields_of(entry)
+
+
+def _add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTotals | None:
+    closing = None
+    for till, group in groupby(records, lambda record: record.till):
+        batch = list(group)
+        day.opened_ms = day.opened_ms or batch[0].time_ms
+        if till is None:
+            _add_receipts_and_cashiers(day, batch)
+            _add_postings(day, tally(batch))
+        else:
+            for record in batch:
+                _add_till(day, till, record.time_ms)
+            closing = till.closing
+    return closing
+
+
+def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord]) -> None:
+    for _, cashier, _, postings, receipt, total_minor, is_refund, _ in records:
+        if receipt:
+            day.receipts += 1
+            day.first_receipt = day.first_receipt or receipt
+            day.last_receipt = receipt
+            day.absolute_minor += abs(total_minor)
+            total = day.cashiers[cashier]
+            total.receipts += 1
+            total.minor += total_minor
+            if is_refund:
+                total.refunds_minor -= total_minor
+            continue
+        for posting in postings:
+            if posting.account is SalesAccount.TOP_UPS:
+                day.cashiers[cashier].top_ups_minor -= posting.amount_minor
+            elif posting.account is SalesAccount.PAYOUTS:
+                day.cashiers[cashier].paid_out_minor += posting.amount_minor
+            elif posting.account is SalesAccount.CREDITS:
+                day.cashiers[cashier].credits_minor += posting.amount_minor
+
+
+def _add_postings(day: BusinessDay, postings: Tally) -> None:
+    for (kind, rate), lines in sum_lines(postings, lambda line: (LINE_KINDS[line.account], line.rate)).items():
+        _add_lines(day, kind, rate, lines)
+    for posting, times in postings.items():
+        if posting.is_tender:
+            payments = day.tenders[posting.method]
+            payments.in_minor += max(0, posting.amount_minor) * times
+            payments.back_minor += max(0, -posting.amount_minor) * times
+        elif posting.account not in LINE_KINDS:
+            _add_other(day, posting, times)
+
+
+def _add_lines(day: BusinessDay, kind: LineKind, rate: int | None, lines: SalesTotal) -> None:
+    if kind is LineKind.GOODS or rate is not None:
+        total = SalesTotal(0, day.rates[rate].gross_minor, day.rates[rate].net_minor)
+        total.add(0, lines.gross_minor, lines.net_minor)
+        day.rates[rate] = VatTotal(total.gross_minor, total.net_minor)
+        day.taxed_extras_minor += 0 if kind is LineKind.GOODS else lines.gross_minor
+    if kind is LineKind.TIP:
+        day.tips_minor += lines.gross_minor
+    elif kind is LineKind.CUP_OUT:
+        day.out += lines.quantity
+        day.deposits_minor += lines.gross_minor
+    elif kind is LineKind.CUP_BACK:
+        day.back -= lines.quantity
+        day.deposits_minor += lines.gross_minor
+
+
+def _add_other(day: BusinessDay, posting: Posting, times: int) -> None:
+    debit_minor = posting.amount_minor * times
+    match posting.account:
+        case SalesAccount.GIFTS if posting.reason in DiscountReason.__members__.values():
+            discounts = day.reduced[DiscountReason(posting.reason)]
+            discounts.quantity += posting.quantity * times
+            discounts.minor += debit_minor
+        case SalesAccount.TOP_UPS if posting.method is PaymentMethod.CASH:
+            day.drawer.top_ups_minor -= debit_minor
+        case SalesAccount.TOP_UPS:
+            day.card_top_ups_minor -= debit_minor
+        case SalesAccount.PAYOUTS:
+            day.drawer.paid_out_minor += debit_minor
+        case SalesAccount.ROUNDING:
+            day.drawer.rounding_minor -= debit_minor
+        case SalesAccount.UNITEMISED:
+            day.unitemised_minor -= debit_minor
+        case SalesAccount.CREDITS:
+            day.credits_minor += debit_minor
         case _:
-            return None
-    day.opened_ms = day.opened_ms or entry.time_ms
-    return None
-
-
-def _add_sale(day: BusinessDay, sale: SaleBody) -> None:
-    day.receipts += 1
-    day.first_receipt = day.first_receipt or sale.number
-    day.last_receipt = sale.number
-    for line in sale.order.lines:
-        match line.kind:
-            case LineKind.GOODS:
-                rate = day.rates[line.rate]
-                rate.gross_minor += line.gross_minor
-                if line.net_minor is not None:
-                    rate.net_minor = (rate.net_minor or 0) + line.net_minor
-            case LineKind.TIP:
-                day.tips_minor += line.gross_minor
-            case LineKind.CUP_OUT:
-                day.out += line.quantity
-                day.deposits_minor += line.gross_minor
-            case LineKind.CUP_BACK:
-                day.back -= line.quantity
-                day.deposits_minor += line.gross_minor
-        if line.discount_minor and line.reason in DiscountReason.__members__.values():
-            discounts, sign = day.reduced[DiscountReason(line.reason)], 1 if line.quantity > 0 else -1
-            discounts.quantity += line.quantity
-            discounts.minor += sign * line.discount_minor
-    for tender in sale.tenders:
-        payments = day.tenders[tender.kind]
-        payments.in_minor += max(0, tender.amount_minor)
-        payments.back_minor += max(0, -tender.amount_minor)
-    total = sum(tender.amount_minor for tender in sale.tenders)
-    day.absolute_minor += abs(total)
-    cashier = day.cashiers[sale.order.cashier]
-    cashier.receipts += 1
-    cashier.minor += total
+            pass
 
 
 def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
     drawer = day.drawer
-    match till.what:
-        case TillAction.SIGN_IN:
-            return
-        case TillAction.FLOAT:
-            # The counted float already includes earlier top-ups and payouts.
-            drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor = till.amount_minor, 0, 0
-        case TillAction.PUT_IN:
-            drawer.put_in_minor += till.amount_minor
-        case TillAction.TAKE_OUT:
-            drawer.taken_out.append((till.amount_minor, till.note))
-        case TillAction.CLOSE:
-            drawer.counted_minor = till.amount_minor
-            day.closed_ms, day.closed_by = time_ms, till.cashier
-    day.opened_ms = day.opened_ms or time_ms
     day.opened_by = day.opened_by or till.cashier
+    if till.what is TillAction.FLOAT:
+        drawer.float_minor, drawer.before_float_minor = till.amount_minor, day.cash_moved_minor
+        drawer.sales_before_float_minor = drawer.before_float_minor - drawer.top_ups_minor + drawer.paid_out_minor
+    elif till.what is TillAction.PUT_IN:
+        drawer.put_in_minor += till.amount_minor
+    elif till.what is TillAction.TAKE_OUT:
+        drawer.taken_out.append((till.amount_minor, till.note))
+    elif till.what is TillAction.CLOSE:
+        drawer.counted_minor = till.amount_minor
+        day.closed_ms, day.closed_by = time_ms, till.cashier

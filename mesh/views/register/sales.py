@@ -1,24 +1,28 @@
 """A register's sales by day, hour, product, VAT rate and payment method, for traders and accountants.
 
-The figures come from the same entries as the Z reports and agree with them. The lines of a split payment are divided
-exactly between its methods, and each line's quantity is attributed to the first method that paid for it.
+The figures group the same postings as the Z reports (:mod:`mesh.views.sales`), and agree with them.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.core.text import escape_formula
+from mesh.entries.catalogue import Catalogue
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
 from mesh.entries.till import ClosingTotals
 from mesh.views.register.day import BusinessDay, business_days
+from mesh.views.sales.allocation import LineShare, split_lines
+from mesh.views.sales.postings import LINE_KINDS, Posting, sale_postings
+from mesh.views.sales.totals import SalesTotal, Tally, sum_lines
 
 OPEN_AMOUNT_LABEL: Final = "typed amounts"
 COLUMNS: Final = (
@@ -48,22 +52,7 @@ class DaySales:
 
     @property
     def ties_out(self) -> bool:
-        return self.signed is None or self.signed == self.day.closing
-
-
-@dataclass(slots=True)
-class SalesTotal:
-    """The sum of some order lines. `net_minor` is None if none of them states VAT."""
-
-    quantity: int = 0
-    gross_minor: int = 0
-    net_minor: int | None = None
-
-    def add(self, quantity: int, gross_minor: int, net_minor: int | None) -> None:
-        self.quantity += quantity
-        self.gross_minor += gross_minor
-        if net_minor is not None:
-            self.net_minor = (self.net_minor or 0) + net_minor
+        return self.day.ties_out(self.signed)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -78,6 +67,64 @@ class SalesGroup:
     tender: PaymentMethod
 
 
+def product_names(catalogues: Iterable[Catalogue]) -> ProductNameLookup:
+    """Return a lookup of each product's name in the price list that it was sold from."""
+    names = {(prices.digest, product.number): product.name for prices in catalogues for product in prices.products}
+    return lambda digest, number: names.get((digest, number), "")
+
+
+def product_label(line: Posting, name_of: ProductNameLookup) -> str:
+    """Return the name under which reports list a receipt line."""
+    kind = LINE_KINDS[line.account]
+    return name_of(line.catalogue, line.product) or (
+        OPEN_AMOUNT_LABEL if kind is LineKind.GOODS else LINE_KIND_LABELS[kind]
+    )
+
+
+def group_postings(hours: Mapping[str, Tally], name_of: ProductNameLookup) -> dict[SalesGroup, SalesTotal]:
+    """Sum the receipt lines of each hour by :class:`SalesGroup`."""
+
+    def group_of(hour: str, line: Posting) -> SalesGroup:
+        kind, rate = LINE_KIND_LABELS[LINE_KINDS[line.account]], -1 if line.rate is None else line.rate
+        return SalesGroup(hour, kind, product_label(line, name_of), rate, line.method)
+
+    totals: dict[SalesGroup, SalesTotal] = {}
+    for hour, postings in hours.items():
+        totals |= sum_lines(postings, partial(group_of, hour))
+    return totals
+
+
+def sales_rows(
+    register: str, z: int | None, totals: Mapping[SalesGroup, SalesTotal], currency: Currency
+) -> Iterator[Sequence[str | int]]:
+    """Yield a day's rows under the heading :data:`COLUMNS`. `z` is None while the day is open."""
+    for group, sold in sorted(totals.items()):
+        date, _, hour = group.hour.partition(" ")
+        rate = "" if group.rate < 0 else f"{group.rate / 100:g}"
+        labels = (group.kind, escape_formula(group.product), rate, PAYMENT_LABELS[group.tender].lower())
+        yield (escape_formula(register), z or "", date, hour, *labels, sold.quantity, *amount_cells(sold, currency))
+
+
+def amount_cells(total: SalesTotal, currency: Currency) -> tuple[str, str, str]:
+    """Format the gross amount, the net amount and the VAT. The last two are empty if no VAT is stated."""
+    gross = format_plain_amount(total.gross_minor, currency)
+    if total.net_minor is None:
+        return gross, "", ""
+    return gross, format_plain_amount(total.net_minor, currency), format_plain_amount(total.vat_minor, currency)
+
+
+def format_plain_amount(amount_minor: int, currency: Currency) -> str:
+    """Format an amount without the currency code.
+
+    >>> format_plain_amount(-650, Currency("EUR", 2))
+    '-6.50'
+    """
+    return currency.format(amount_minor).removeprefix(f"{currency.code} ")
+
+
+# -- Adapters for programs that work with decoded sales ------------------------------------------------------------
+
+
 def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
     """Yield each business day in a register's money entries, oldest first. The last may still be open."""
     sales: list[tuple[int, SaleBody]] = []
@@ -89,7 +136,7 @@ def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
             yield entry
 
     for day, signed in business_days(collect_sales()):
-        if signed is not None or day.opened_ms:  # A float that was carried over does not open a day.
+        if signed is not None or sales or day.opened_ms:  # A float that was carried over does not open a day.
             yield DaySales(day, signed, tuple(sales))
         sales.clear()
 
@@ -98,50 +145,15 @@ def group_sales(
     sales: Iterable[tuple[int, SaleBody]], name_of: ProductNameLookup, hour_of: Callable[[int], str]
 ) -> dict[SalesGroup, SalesTotal]:
     """Sum order lines by :class:`SalesGroup`. `hour_of` formats a timestamp as its date and hour."""
-    totals: defaultdict[SalesGroup, SalesTotal] = defaultdict(SalesTotal)
+    hours: defaultdict[str, Counter[Posting]] = defaultdict(Counter)
     for time_ms, sale in sales:
-        for line, tender, part in split_by_method(sale):
-            name = name_of(sale.order.catalogue, line.product) or (
-                OPEN_AMOUNT_LABEL if line.kind is LineKind.GOODS else LINE_KIND_LABELS[line.kind]
-            )
-            rate = -1 if line.rate is None else line.rate
-            totals[SalesGroup(hour_of(time_ms), LINE_KIND_LABELS[line.kind], name, rate, tender)].add(*part)
-    return dict(totals)
+        hours[hour_of(time_ms)].update(sale_postings(sale))
+    return group_postings(hours, name_of)
 
 
-def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, tuple[int, int, int | None]]]:
+def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, LineShare]]:
     """Yield each line's (quantity, gross, net) share for each payment method. The shares add up to the line."""
-    paid: defaultdict[PaymentMethod, int] = defaultdict(int)
-    for tender in sale.tenders:
-        paid[tender.kind] += tender.amount_minor
-    methods = list(paid) or [PaymentMethod.GIVEN]
-    lines = sale.order.lines
-    for line, row in zip(
-        lines, allocate_tenders([line.gross_minor for line in lines], list(paid.values())), strict=True
-    ):
-        quantity, net = line.quantity, line.net_minor
-        shares = [(method, amount) for method, amount in zip(methods, row, strict=True) if amount] or [(methods[0], 0)]
-        for number, (method, amount) in enumerate(shares, 1):
-            share = net if net is None or number == len(shares) else net * amount // line.gross_minor
-            yield line, method, (quantity, amount, share)
-            quantity, net = 0, None if net is None or share is None else net - share
-
-
-def allocate_tenders(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
-    """Return the amount of each line that each tender paid. Rows sum to the lines, and columns to the tenders.
-
-    >>> allocate_tenders([1300, -200], [500, 600])
-    [[700, 600], [-200, 0]]
-    """
-    table = [[amount, *([0] * (len(tenders) - 1))] for amount in lines]
-    for column, owed in enumerate(tenders[1:], 1):
-        remaining = owed
-        for row in table:
-            moved = max(0, min(remaining, row[0])) if remaining > 0 else min(0, max(remaining, row[0]))
-            row[0], row[column], remaining = row[0] - moved, row[column] + moved, remaining - moved
-        table[-1][0] -= remaining
-        table[-1][column] += remaining
-    return table
+    return split_lines(sale.order.lines, [(tender.kind, tender.amount_minor) for tender in sale.tenders])
 
 
 def spreadsheet_rows(
@@ -152,30 +164,6 @@ def spreadsheet_rows(
 ) -> Iterator[Sequence[str | int]]:
     """Yield the heading and the rows for (register name, day) pairs."""
     yield COLUMNS
-    for register, day_sales in days_of:
-        z = day_sales.day.z if day_sales.signed else ""
-        for group, sold in sorted(group_sales(day_sales.sales, name_of, hour_of).items()):
-            date, _, hour = group.hour.partition(" ")
-            rate = "" if group.rate < 0 else f"{group.rate / 100:g}"
-            vat = () if sold.net_minor is None else (sold.net_minor, sold.gross_minor - sold.net_minor)
-            amounts = [format_plain_amount(amount, currency) for amount in (sold.gross_minor, *vat)]
-            labels = (group.kind, escape_formula(group.product), rate, PAYMENT_LABELS[group.tender].lower())
-            yield (
-                escape_formula(register),
-                z,
-                date,
-                hour,
-                *labels,
-                sold.quantity,
-                *amounts,
-                *([""] * (3 - len(amounts))),
-            )
-
-
-def format_plain_amount(amount_minor: int, currency: Currency) -> str:
-    """Format an amount without the currency code.
-
-    >>> format_plain_amount(-650, Currency("EUR", 2))
-    '-6.50'
-    """
-    return currency.format(amount_minor).removeprefix(f"{currency.code} ")
+    for register, daily in days_of:
+        z = daily.day.z if daily.signed else None
+        yield from sales_rows(register, z, group_sales(daily.sales, name_of, hour_of), currency)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Final
 
 from mesh.core.currency import Currency
@@ -11,7 +12,9 @@ from mesh.entries.definition import DisplayValue
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import DiscountReason
 from mesh.messages import _
-from mesh.views.register.day import BusinessDay, VatTotal
+from mesh.views.register.day import BusinessDay, CashierTotal, VatTotal
+from mesh.views.register.sales import amount_cells, format_plain_amount
+from mesh.views.sales.totals import SalesTotal
 
 WIDTH: Final = 48
 LABEL_WIDTH: Final = 20
@@ -39,16 +42,6 @@ def z_report_lines(
     day: BusinessDay, heading: ReportHeading, currency: Currency, say: Callable[[str], str] = str
 ) -> Iterator[str]:
     """Yield the report's lines, translated by `say`. The expected cash is hidden until the drawer has been counted."""
-
-    def money(minor: int) -> str:
-        return currency.format(minor).removeprefix(f"{currency.code} ")
-
-    def row(name: str, *columns: str) -> str:
-        cells = "".join(f"{column:>{width}}" for column, width in zip(columns, (10, 9, 9), strict=False))
-        overflow = max(0, len(name) - LABEL_WIDTH)
-        has_room = len(name) < LABEL_WIDTH or not cells[: overflow + 1].strip()
-        return f"{name:<20}{cells[overflow:]}" if has_room else f"{name}\n{'':<20}{cells}"
-
     is_closed = day.drawer.counted_minor is not None
     yield _justify(f"Z {day.z}" if is_closed else say(_("X: the day goes on")), heading.register)
     yield say(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
@@ -56,73 +49,148 @@ def z_report_lines(
         yield say(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))
     receipts = _("Receipts {first} - {last}").format(first=day.first_receipt, last=day.last_receipt)
     yield say(receipts if day.receipts else _("No receipts"))
-    yield ""
-    yield row(*map(say, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
-    for rate, amount in _rates_descending(day):
-        yield row(_rate_label(rate, say), money(amount.gross_minor), *_vat_columns(amount, money))
-    yield row(" " + say(_("Sum")), money(_turnover(day).gross_minor), *_vat_columns(_turnover(day), money))
-    if day.out or day.back or day.deposits_minor:
-        cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
-        yield row(say(_("Deposits")), money(day.deposits_minor), "", say(cups).rjust(9))
-    if day.tips_minor:
-        yield row(say(_("Tips")), money(day.tips_minor))
-    yield row(say(_("RECEIPTS")), money(day.sold_minor), str(day.receipts))
-    yield ""
-    yield say(_("PAID BY"))
-    for method, name in PAYMENT_LABELS.items():
-        total = day.tenders.get(method)
-        if total is not None and (total.in_minor or total.back_minor):
-            both = _("{received} in, {refunded} back").format(
-                received=money(total.in_minor), refunded=money(total.back_minor)
-            )
-            parts = f"  {say(both)}" if total.back_minor else ""
-            yield row(f" {say(name)}", money(total.in_minor - total.back_minor)) + parts
-    yield row(" " + say(_("Sum")), money(day.sold_minor))
-    if any(total.quantity for total in day.reduced.values()):
-        yield ""
-        yield say(_("NOT PAID IN FULL"))
-        for reason, discounts in sorted(item for item in day.reduced.items() if item[1].quantity):
-            yield row(
-                f" {say(DISCOUNT_LABELS.get(reason, reason.name))}", money(discounts.minor), str(discounts.quantity)
-            )
-    if {*day.cashiers} - {0}:
-        yield ""
-        yield say(_("SOLD BY"))
-        for number, cashier in sorted(day.cashiers.items()):
-            yield row(
-                " " + (heading.name_of(number) or say(_("Nobody")))[:18], money(cashier.minor), str(cashier.receipts)
-            )
-    yield from _drawer_lines(day, row, money, say)
-    if is_closed:
-        yield ""
-        yield row(say(_("TOTAL SINCE THE FIRST")), "", say(_("absolute")))
-        closing = day.closing
-        yield row(" " + say(_("before")), money(day.total_before_minor), money(day.absolute_before_minor))
-        yield row(" " + say(_("after")), money(closing.total_minor), money(closing.absolute_minor))
-
-
-def _drawer_lines(
-    day: BusinessDay, row: Callable[..., str], money: Callable[[int], str], translate: Callable[[str], str]
-) -> Iterator[str]:
-    drawer, cash = day.drawer, day.tenders[PaymentMethod.CASH]
-    yield ""
-    yield translate(_("DRAWER"))
-    yield row(" " + translate(_("Float")), money(drawer.float_minor))
-    for name, amount in (
-        (_("Cash sales"), cash.in_minor),
-        (_("Cash back"), -cash.back_minor),
-        (_("Top-ups"), drawer.top_ups_minor),
-        (_("Paid out"), -drawer.paid_out_minor),
-        (_("Put in"), drawer.put_in_minor),
+    sections = _Sections(day, heading, currency, say)
+    for section in (
+        sections.turnover(),
+        sections.payments(),
+        sections.discounts(),
+        sections.without_receipts(),
+        sections.cashiers(),
+        sections.drawer(),
+        sections.opening(),
+        sections.running_totals(),
     ):
-        if amount:
-            yield row(f" {translate(name)}", money(amount))
-    for amount, note in drawer.taken_out:
-        yield row(" " + (note or translate(_("Taken out")))[:18], money(-amount))
-    if drawer.counted_minor is not None:
-        yield row(" " + translate(_("Expected")), money(day.expected_minor))
-        yield row(" " + translate(_("Counted")), money(drawer.counted_minor))
-        yield row(" " + translate(_("DIFFERENCE")), money(drawer.counted_minor - day.expected_minor))
+        if lines := list(section):
+            yield from ("", *lines)
+
+
+@dataclass(frozen=True, slots=True)
+class _Sections:
+    """The sections of a report. One that has nothing to show yields no lines."""
+
+    day: BusinessDay
+    heading: ReportHeading
+    currency: Currency
+    translate: Callable[[str], str]
+
+    def turnover(self) -> Iterator[str]:
+        day, translate = self.day, self.translate
+        yield _row(*map(translate, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
+        for rate, amount in _rates_descending(day):
+            cells = amount_cells(SalesTotal(0, amount.gross_minor, amount.net_minor), self.currency)
+            yield _row(_rate_label(rate, translate), *filter(None, cells))
+        yield _row(" " + translate(_("Sum")), *filter(None, amount_cells(day.turnover, self.currency)))
+        if day.out or day.back or day.deposits_minor:
+            cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
+            yield _row(translate(_("Deposits")), self._money(day.deposits_minor), "", translate(cups))
+        yield from self._amounts((_("Tips"), day.tips_minor), indent="")
+        yield from self._amounts((_("With VAT, see above"), -day.taxed_extras_minor))
+        yield _row(translate(_("RECEIPTS")), self._money(day.sold_minor), str(day.receipts))
+        yield from self._amounts((_("Of which refunds"), -day.refunds_minor))
+
+    def payments(self) -> Iterator[str]:
+        yield self.translate(_("PAID BY"))
+        for method, name in PAYMENT_LABELS.items():
+            total = self.day.tenders.get(method)
+            if total is not None and (total.in_minor or total.back_minor):
+                both = _("{received} in, {refunded} back").format(
+                    received=self._money(total.in_minor), refunded=self._money(total.back_minor)
+                )
+                parts = f"  {self.translate(both)}" if total.back_minor else ""
+                yield self._amount(name, total.in_minor - total.back_minor) + parts
+        yield self._amount(_("Sum"), self.day.sold_minor)
+
+    def discounts(self) -> Iterator[str]:
+        discounts = sorted(item for item in self.day.reduced.items() if item[1].quantity)
+        if discounts:
+            yield self.translate(_("NOT PAID IN FULL"))
+        for reason, total in discounts:
+            label = self.translate(DISCOUNT_LABELS.get(reason, reason.name))
+            yield _row(f" {label}", self._money(total.minor), str(total.quantity))
+
+    def without_receipts(self) -> Iterator[str]:
+        rows = self._amounts(
+            (_("Wristband sales"), self.day.unitemised_minor),
+            (_("Wristband refunds"), -self.day.credits_minor),
+            (_("Top-ups by card"), self.day.card_top_ups_minor),
+        )
+        if rows:
+            yield from (self.translate(_("WITHOUT A RECEIPT")), *rows)
+
+    def cashiers(self) -> Iterator[str]:
+        cashiers = _active_cashiers(self.day)
+        if not {*cashiers} - {0}:
+            return
+        yield self.translate(_("SOLD BY"))
+        for number, total in cashiers.items():
+            name = self.heading.name_of(number) or self.translate(_("Nobody"))
+            yield _row(f" {name[:18]}", self._money(total.minor), str(total.receipts))
+            yield from self._amounts(
+                (_("Of which refunds"), -total.refunds_minor),
+                (_("Wristband refunds"), -total.credits_minor),
+                (_("Top-ups"), total.top_ups_minor),
+                (_("Paid out"), -total.paid_out_minor),
+                indent="  ",
+            )
+
+    def drawer(self) -> Iterator[str]:
+        drawer, cash = self.day.drawer, self.day.tenders[PaymentMethod.CASH]
+        yield self.translate(_("DRAWER"))
+        yield self._amount(_("Float"), drawer.float_minor)
+        yield from self._amounts(
+            (_("Cash sales"), cash.in_minor),
+            (_("Cash back"), -cash.back_minor),
+            (_("Top-ups"), drawer.top_ups_minor),
+            (_("Paid out"), -drawer.paid_out_minor),
+            (_("Rounding"), drawer.rounding_minor),
+            (_("Before the float"), -drawer.before_float_minor),
+            (_("Put in"), drawer.put_in_minor),
+        )
+        for amount, note in drawer.taken_out:
+            yield _row(" " + (note or self.translate(_("Taken out")))[:18], self._money(-amount))
+        if drawer.counted_minor is not None:
+            yield self._amount(_("Expected"), self.day.expected_minor)
+            yield self._amount(_("Counted"), drawer.counted_minor)
+            yield self._amount(_("DIFFERENCE"), self.day.difference_minor or 0)
+
+    def opening(self) -> Iterator[str]:
+        drawer = self.day.drawer
+        if drawer.opening_difference_minor is not None:
+            yield self.translate(_("CASH MOVED BEFORE THE FLOAT"))
+            yield self._amount(_("Previous count"), drawer.carried_minor)
+            yield self._amount(_("Moved since"), drawer.before_float_minor)
+            yield self._amount(_("Float"), drawer.float_minor)
+            yield self._amount(_("Opening difference"), drawer.opening_difference_minor)
+
+    def running_totals(self) -> Iterator[str]:
+        day, translate, money = self.day, self.translate, self._money
+        if day.drawer.counted_minor is not None:
+            yield _row(translate(_("TOTAL SINCE THE FIRST")), "", translate(_("absolute")))
+            yield _row(" " + translate(_("before")), money(day.total_before_minor), money(day.absolute_before_minor))
+            yield _row(" " + translate(_("after")), money(day.closing.total_minor), money(day.closing.absolute_minor))
+
+    def _money(self, amount_minor: int) -> str:
+        return format_plain_amount(amount_minor, self.currency)
+
+    def _amount(self, label: str, amount_minor: int, indent: str = " ") -> str:
+        return _row(indent + self.translate(label), self._money(amount_minor))
+
+    def _amounts(self, *rows: tuple[str, int], indent: str = " ") -> list[str]:
+        """Format the rows whose amount is not zero."""
+        return [self._amount(label, amount_minor, indent) for label, amount_minor in rows if amount_minor]
+
+
+def _row(name: str, *columns: str) -> str:
+    """Lay out a label and up to three cells. Cells that fill their column are still separated by a space."""
+    first, *others = columns
+    cells = f"{first:>10}" + "".join(f" {column:>8}" for column in others)
+    overflow = max(0, len(name) - LABEL_WIDTH)
+    has_room = len(name) < LABEL_WIDTH or not cells[: overflow + 1].strip()
+    return f"{name:<20}{cells[overflow:]}" if has_room else f"{name}\n{'':<20}{cells}"
+
+
+def _active_cashiers(day: BusinessDay) -> dict[int, CashierTotal]:
+    return {number: total for number, total in sorted(day.cashiers.items()) if total != CashierTotal()}
 
 
 def _justify(left: str, right: str) -> str:
@@ -143,26 +211,13 @@ def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
     return " " + translate(_("no VAT stated")) if rate is None else f" {rate / 100:g} %"
 
 
-def _turnover(day: BusinessDay) -> VatTotal:
-    nets = [total.net_minor for total in day.rates.values()]
-    net_minor = None if None in nets or not nets else sum(net for net in nets if net is not None)
-    return VatTotal(sum(total.gross_minor for total in day.rates.values()), net_minor)
-
-
-def _vat_columns(amount: VatTotal, money: Callable[[int], str]) -> tuple[str, ...]:
-    net = amount.net_minor
-    return () if net is None else (money(net), money(amount.gross_minor - net))
-
-
 def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
     """Return the report as JSON fields, with amounts in minor units."""
-    drawer = day.drawer
-    is_closed = drawer.counted_minor is not None
+    is_closed = day.drawer.counted_minor is not None
     rates: list[DisplayValue] = [
         {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
         for rate, total in _rates_descending(day)
     ]
-    taken_out: list[DisplayValue] = [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out]
     return {
         "z": day.z if is_closed else None,
         "register": heading.register,
@@ -177,6 +232,11 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         "out": day.out,
         "back": day.back,
         "tips_minor": day.tips_minor,
+        "taxed_extras_minor": day.taxed_extras_minor,
+        "refunds_minor": day.refunds_minor,
+        "unitemised_minor": day.unitemised_minor,
+        "credits_minor": day.credits_minor,
+        "card_top_ups_minor": day.card_top_ups_minor,
         "tenders": {
             method.name.lower(): {"in_minor": total.in_minor, "back_minor": total.back_minor}
             for method, total in sorted(day.tenders.items())
@@ -185,19 +245,33 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
             reason.name.lower(): {"quantity": total.quantity, "minor": total.minor}
             for reason, total in sorted(day.reduced.items())
         },
-        "cashiers": {
-            heading.name_of(number) or "nobody": {"receipts": total.receipts, "minor": total.minor}
-            for number, total in sorted(day.cashiers.items())
-        },
-        "drawer": {
-            "float_minor": drawer.float_minor,
-            "top_ups_minor": drawer.top_ups_minor,
-            "paid_out_minor": drawer.paid_out_minor,
-            "put_in_minor": drawer.put_in_minor,
-            "taken_out": taken_out,
-            "expected_minor": day.expected_minor if is_closed else None,
-            "counted_minor": drawer.counted_minor,
-        },
+        "cashiers": _cashier_fields(day, heading),
+        "drawer": _drawer_fields(day),
         "total_minor": day.closing.total_minor,
         "absolute_minor": day.closing.absolute_minor,
+    }
+
+
+def _cashier_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
+    """Return the totals by name. Cashiers who share a name, or have none, are added up."""
+    totals: defaultdict[str, CashierTotal] = defaultdict(CashierTotal)
+    for number, total in _active_cashiers(day).items():
+        totals[heading.name_of(number) or "nobody"] += total
+    return {name: asdict(total) for name, total in totals.items()}
+
+
+def _drawer_fields(day: BusinessDay) -> dict[str, DisplayValue]:
+    drawer = day.drawer
+    return {
+        "float_minor": drawer.float_minor,
+        "top_ups_minor": drawer.top_ups_minor,
+        "paid_out_minor": drawer.paid_out_minor,
+        "put_in_minor": drawer.put_in_minor,
+        "taken_out": [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out],
+        "rounding_minor": drawer.rounding_minor,
+        "before_float_minor": drawer.before_float_minor,
+        "opening_difference_minor": drawer.opening_difference_minor,
+        "expected_minor": None if drawer.counted_minor is None else day.expected_minor,
+        "counted_minor": drawer.counted_minor,
+        "difference_minor": day.difference_minor,
     }

@@ -1,0 +1,228 @@
+"""The sales journal: a register's signed entries as balanced postings, tagged with shift, cashier and time.
+
+A wristband payment is signed twice, as a TAP and as a tender of a SALE. The receipt posts it. Taps and tenders that
+have no counterpart when their shift ends are posted then, and reversed if a later shift has the counterpart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+from mesh.core.chain import Fields
+from mesh.core.codec import decode_validated
+from mesh.core.entry import ENTRY_VERSION, Entry
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, OrderLine
+from mesh.entries.supplement import Supplement, decode_supplement
+from mesh.entries.tap_body import decode_abort
+from mesh.entries.till import TillAction, TillBody, decode_till
+from mesh.views.sales.postings import Postings, SalesAccount, receipt_postings, rounding_postings, transfer
+
+CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
+_PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
+    Operation.SALE: (SalesAccount.UNITEMISED, 1, 1),
+    Operation.VOID: (SalesAccount.UNITEMISED, -1, 0),
+    Operation.REFUND: (SalesAccount.CREDITS, -1, 1),
+}
+"""The account, sign and quantity with which a tap is posted if it has no receipt."""
+_CASH_MOVEMENT_SIGNS: Final = {TillAction.PUT_IN: 1, TillAction.TAKE_OUT: -1}
+# Plain integers, because looking up an enum member is slow and the journal does so for every entry of an event.
+_TAP, _SALE, _WRISTBAND = int(Kind.TAP), int(Kind.SALE), int(PaymentMethod.WRISTBAND)
+
+
+class Shift(NamedTuple):
+    """The time between two counts of a drawer. `register` is a certificate's serial number, and `bar` its name."""
+
+    bar: str
+    register: int
+    z: int
+
+
+class JournalRecord(NamedTuple):
+    """The postings of one entry, which sum to zero."""
+
+    shift: Shift
+    cashier: int
+    time_ms: int
+    postings: Postings
+    receipt: int = 0
+    """The receipt number; 0 if the entry is not a SALE."""
+    total_minor: int = 0
+    """The receipt's total."""
+    is_refund: bool = False
+    till: TillBody | None = None
+    """The float, cash movement or count. Its amount includes the supplement's excess."""
+
+
+_Unmatched = tuple[SalesAccount, int, int, int, int]
+"""A wristband payment that lacks its tap or its receipt: (account, amount, quantity, cashier, time)."""
+
+
+class Journal:
+    """Posts one register's money entries, which must be valid and in order. They may start anywhere.
+
+    With `deduplicate`, a sale or tap that the register signed again, as it may after a restore, is posted once.
+    """
+
+    def __init__(self, bar: str = "", register: int = 0, *, deduplicate: bool = False) -> None:
+        self._shift = Shift(bar, register, 1)
+        self._signed_in: int | None = None
+        self._supplement: tuple[bytes, int, Supplement] | None = None
+        """The latest supplement, after the log id and seq of the entry that it describes."""
+        self._seen: set[object] | None = set() if deduplicate else None
+        self._aborted: set[bytes] = set()
+        self._unmatched: dict[bytes, _Unmatched] = {}
+        """By tap id, until :meth:`flush` posts them."""
+        self._flushed: dict[bytes, _Unmatched] = {}
+
+    def post(self, entry: Fields) -> tuple[JournalRecord, ...]:
+        """Return the records that the next entry adds. A count also flushes the journal, and is the last record."""
+        _, log_id, seq, _, time_ms, kind, body = entry
+        supplement = None
+        if self._supplement is not None:
+            supplement = self._supplement[2] if self._supplement[:2] == (log_id, seq) else None
+            self._supplement = None
+        if kind == _TAP:
+            return self._post_tap(body, time_ms, supplement)
+        if kind == _SALE:
+            return self._post_sale(body, time_ms, supplement)
+        if kind == Kind.TILL:
+            return self._post_till(decode_till(body), time_ms, supplement)
+        if kind == Kind.SUPPLEMENT:
+            self._supplement = log_id, seq + 1, decode_supplement(body)
+        elif kind == Kind.ABORT:
+            self._abort(decode_abort(body).tap_id, time_ms)
+        return ()
+
+    def flush(self) -> tuple[JournalRecord, ...]:
+        """Return the records of the taps that have no receipt so far, and of the tenders that have no tap."""
+        records = []
+        for account, amount_minor, quantity, cashier, time_ms in self._unmatched.values():
+            if amount_minor or quantity:
+                postings = transfer(PaymentMethod.WRISTBAND, amount_minor, account, quantity)
+                records.append(JournalRecord(self._shift, cashier, time_ms, postings))
+        self._flushed |= self._unmatched
+        self._unmatched.clear()
+        return tuple(records)
+
+    def _is_duplicate(self, key: object) -> bool:
+        if self._seen is None:
+            return False
+        if key in self._seen:
+            return True
+        self._seen.add(key)
+        return False
+
+    def _post_tap(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
+        tap_id, operation, amount_minor, _, written = decode_validated(body)[:5]
+        if self._is_duplicate((tap_id, written)):
+            return ()
+        cashier = self._signed_in or 0 if supplement is None else supplement.cashier
+        if operation in _PAYMENT_OPERATIONS:
+            account, sign, quantity = _PAYMENT_OPERATIONS[operation]
+            self._add_unmatched(tap_id, (account, sign * amount_minor, quantity, cashier, time_ms))
+            return ()
+        if operation in CASH_IN_OPERATIONS:
+            method = PaymentMethod.CASH if supplement is None else supplement.method
+            postings = transfer(method, amount_minor, SalesAccount.TOP_UPS, 1)
+        elif operation == Operation.PAYOUT:
+            postings = transfer(PaymentMethod.CASH, -amount_minor, SalesAccount.PAYOUTS, 1)
+        else:
+            return ()
+        if supplement is not None:
+            postings += rounding_postings(supplement.rounding_minor)
+        return (JournalRecord(self._shift, cashier, time_ms, postings),)
+
+    def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
+        _, number, nonce, (catalogue, cashier, _, _, lines), tenders, about, _ = decode_validated(body)
+        if self._is_duplicate(nonce):
+            return ()
+        if about and supplement is not None:
+            cashier = supplement.cashier
+        elif about and self._signed_in is not None:
+            cashier = self._signed_in  # Earlier releases copied the original sale's cashier.
+        payments: tuple[tuple[int, int], ...] = ()
+        for method, amount_minor, reference in tenders:
+            payments += ((method, amount_minor),)
+            if method == _WRISTBAND:
+                self._match_tender(reference, amount_minor, cashier, time_ms)
+        postings, total_minor = _cached_postings(catalogue, lines, payments, about != b"")
+        if supplement is not None:
+            postings += rounding_postings(supplement.rounding_minor)
+        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, about != b""),)
+
+    def _post_till(self, till: TillBody, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
+        self._signed_in = till.cashier
+        if till.what is TillAction.SIGN_IN:
+            return ()
+        if supplement is not None:
+            till = replace(till, amount_minor=till.amount_minor + supplement.excess_minor)
+        postings: Postings = ()
+        if (sign := _CASH_MOVEMENT_SIGNS.get(till.what)) is not None:
+            postings = transfer(PaymentMethod.CASH, sign * till.amount_minor, SalesAccount.CASH_MOVEMENTS)
+        record = JournalRecord(self._shift, till.cashier, time_ms, postings, till=till)
+        if till.closing is None:
+            return (record,)
+        records = (*self.flush(), record)
+        self._shift = self._shift._replace(z=till.closing.z + 1)
+        return records
+
+    def _match_tender(self, tap_id: bytes, amount_minor: int, cashier: int, time_ms: int) -> None:
+        """Offset a tender against its tap. The refund of an aborted tap has no tap of its own."""
+        if (tap := self._unmatched.get(tap_id)) is not None and tap[1] == amount_minor:
+            del self._unmatched[tap_id]
+        elif tap_id not in self._aborted and not self._reverse_flushed(tap_id, time_ms, amount_minor):
+            self._add_unmatched(tap_id, (SalesAccount.UNPOSTED, -amount_minor, 0, cashier, time_ms))
+
+    def _abort(self, tap_id: bytes, time_ms: int) -> None:
+        self._aborted.add(tap_id)
+        if self._unmatched.pop(tap_id, None) is None:
+            self._reverse_flushed(tap_id, time_ms)
+
+    def _reverse_flushed(self, tap_id: bytes, time_ms: int, amount_minor: int | None = None) -> bool:
+        """Reverse the posting of a tap without a receipt. Return False if there is none for `amount_minor`."""
+        if tap_id not in self._flushed or amount_minor not in {None, self._flushed[tap_id][1]}:
+            return False
+        account, flushed_minor, quantity, cashier, _ = self._flushed.pop(tap_id)
+        self._add_unmatched(tap_id, (account, -flushed_minor, -quantity, cashier, time_ms))
+        return True
+
+    def _add_unmatched(self, tap_id: bytes, payment: _Unmatched) -> None:
+        if (earlier := self._unmatched.get(tap_id)) is not None:
+            payment = (earlier[0], earlier[1] + payment[1], *earlier[2:])
+        self._unmatched[tap_id] = payment
+
+
+@lru_cache(maxsize=8192)
+def _cached_postings(
+    catalogue: bytes, lines: tuple[tuple[Any, ...], ...], payments: tuple[tuple[int, int], ...], is_refund: bool
+) -> tuple[Postings, int]:
+    """Return a receipt's postings and total from its decoded fields. The same few orders recur all night."""
+    parsed = [OrderLine(LineKind(kind), *fields) for kind, *fields in lines]
+    paid = [(PaymentMethod(method), amount_minor) for method, amount_minor in payments]
+    return receipt_postings(catalogue, parsed, paid, is_refund=is_refund), sum(amount for _, amount in paid)
+
+
+def post_shifts(
+    entries: Iterable[Fields], bar: str = "", register: int = 0, *, deduplicate: bool = False
+) -> Iterator[list[JournalRecord]]:
+    """Yield the records of each shift of a register. Each but the last ends with its count; the last may be empty.
+
+    See :class:`Journal` for the arguments.
+    """
+    journal, records = Journal(bar, register, deduplicate=deduplicate), list[JournalRecord]()
+    for entry in entries:
+        if posted := journal.post(entry):
+            records += posted
+            if (till := posted[-1].till) is not None and till.closing is not None:
+                yield records
+                records = []
+    yield [*records, *journal.flush()]
+
+
+def fields_of(entry: Entry) -> Fields:
+    return ENTRY_VERSION, entry.log_id, entry.seq, entry.prev, entry.time_ms, entry.kind, entry.body
