@@ -119,7 +119,7 @@ def read_report(directory: Path, view: LatencyView) -> LatencyReport:
     """Fold the stored telemetry logs into `view` and return a snapshot, or raise :class:`PartlyUnreadableStore`."""
     inspector = inspect_directory(directory)
     logs = inspector.logs()
-    trust = inspector.trust(logs, inspector.untrusted_from(logs))
+    trust = inspector.trust(logs, inspector.trust_evidence(logs))
     for log in logs:
         if log.genesis is not None and log.genesis.lane is Lane.TELEMETRY:
             for batch in inspector.batches(log):

@@ -41,8 +41,8 @@ def ls(directory: Path, as_json: bool) -> None:
     with exit_on_error():
         inspector = inspect_directory(directory)
         logs = inspector.logs()
-        untrusted = inspector.untrusted_from(logs)
-        trust = inspector.trust(logs, untrusted)
+        evidence = inspector.trust_evidence(logs)
+        untrusted, trust = evidence.untrusted_from, inspector.trust(logs, evidence)
         for stored in logs:
             log_trust = None if stored.genesis is None else trust.log_trust(stored.log_id)
             fields = _log_fields(stored, untrusted.get(stored.log_id)) | _trust_fields(log_trust)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import csv
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from io import StringIO
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -15,20 +13,20 @@ from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_j
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.currency import Currency
+from mesh.core.text import encode_csv
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
 from mesh.shell.service.status_text import truncate
-from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, read_journals
+from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, ReportedDay, read_journals
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.register import z_report
 from mesh.views.register.sales import (
-    DaySales,
+    COLUMNS,
     SalesGroup,
-    SalesTotal,
     format_plain_amount,
-    group_sales,
-    spreadsheet_rows,
+    sales_rows,
 )
+from mesh.views.sales.totals import SalesTotal
 
 _NAME_CHARS: Final = 28
 _DAY_CHARS: Final = 24
@@ -70,15 +68,14 @@ def report(
         path = resolve_device_directory(place, directory)
         if to_csv is not None:
             require_absent(to_csv)
-        logs = read_journals(path, name)
+        logs = read_journals(path, name, _format_hour)
         for journal in logs.journals:
             if as_json:
                 _print_json(journal, logs)
             else:
                 echo_lines(_register_lines(journal, logs, number))
         if to_csv is not None:
-            days = ((journal.register.name, daily) for journal in logs.journals for daily in journal.days)
-            write_new_file(to_csv, _encode_csv(spreadsheet_rows(days, logs.product_name, _format_hour, logs.currency)))
+            write_new_file(to_csv, encode_csv(_csv_rows(logs)))
             if not as_json:
                 echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)
@@ -118,7 +115,7 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
         return
     if number is None:
         yield from _days_table(journal.days, currency)
-        selected = next((daily for daily in reversed(journal.days) if daily.sales), None)
+        selected = next((daily for daily in reversed(journal.days) if daily.lines), None)
     else:
         selected = next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
         if selected is None:
@@ -129,21 +126,24 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
         yield from _breakdown_lines(selected, logs)
 
 
-def _days_table(days: Sequence[DaySales], currency: Currency) -> Iterator[str]:
+def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
     """Yield one row per day, then the totals."""
     methods = sorted(
         {method for daily in days for method, paid in daily.day.tenders.items() if paid.in_minor or paid.back_minor}
     )
     headings = ("sold", "VAT", *(PAYMENT_LABELS[method].lower() for method in methods), "difference")
-    yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f"{head:>11}" for head in headings)
+    yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f" {head:>10}" for head in headings)
 
-    def row(name: str, included: Sequence[DaySales], difference: int | None) -> str:
-        amounts = [sum(daily.day.sold_minor for daily in included), sum(map(_vat_minor, included))]
+    def row(name: str, included: Sequence[ReportedDay], difference: int | None) -> str:
+        amounts = [
+            sum(daily.day.sold_minor for daily in included),
+            sum(daily.day.turnover.vat_minor for daily in included),
+        ]
         amounts += [sum(_net_paid_minor(daily, method) for daily in included) for method in methods]
         cells = [format_plain_amount(amount, currency) for amount in amounts]
         cells.append("" if difference is None else format_plain_amount(difference, currency))
         count = sum(daily.day.receipts for daily in included)
-        return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f"{text:>11}" for text in cells).rstrip()
+        return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f" {text:>10}" for text in cells).rstrip()
 
     for daily in days:
         name = (
@@ -151,27 +151,17 @@ def _days_table(days: Sequence[DaySales], currency: Currency) -> Iterator[str]:
             if daily.signed
             else f"open   {_format_minute(daily.day.opened_ms)}"
         )
-        yield row(name, [daily], _drawer_difference(daily)) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
-    yield row("all", days, sum(_drawer_difference(daily) or 0 for daily in days))
+        yield row(name, [daily], daily.day.difference_minor) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
+    yield row("all", days, sum(daily.day.difference_minor or 0 for daily in days))
 
 
-def _vat_minor(daily: DaySales) -> int:
-    return sum(rate.gross_minor - rate.net_minor for rate in daily.day.rates.values() if rate.net_minor is not None)
-
-
-def _net_paid_minor(daily: DaySales, method: PaymentMethod) -> int:
+def _net_paid_minor(daily: ReportedDay, method: PaymentMethod) -> int:
     paid = daily.day.tenders.get(method)
     return 0 if paid is None else paid.in_minor - paid.back_minor
 
 
-def _drawer_difference(daily: DaySales) -> int | None:
-    """Return counted minus expected cash in minor units, or None before the closing count."""
-    counted = daily.day.drawer.counted_minor
-    return None if counted is None else counted - daily.day.expected_minor
-
-
-def _breakdown_lines(daily: DaySales, logs: RegisterJournals) -> Iterator[str]:
-    totals, currency = group_sales(daily.sales, logs.product_name, _format_hour), logs.currency
+def _breakdown_lines(daily: ReportedDay, logs: RegisterJournals) -> Iterator[str]:
+    totals, currency = daily.lines, logs.currency
     yield f"Z {daily.day.z}, by product" if daily.signed else "The day that is open, by product"
     yield from _subtotal_lines(totals, lambda group: group.product, currency, by_amount=True)
     yield "by VAT rate"
@@ -192,23 +182,19 @@ def _subtotal_lines(
         subtotals[key(group)].add(total.quantity, total.gross_minor, total.net_minor)
     order = sorted(subtotals.items(), key=lambda item: -item[1].gross_minor) if by_amount else subtotals.items()
     for name, total in order:
-        vat = (
-            ""
-            if total.net_minor is None
-            else f"  VAT {format_plain_amount(total.gross_minor - total.net_minor, currency)}"
-        )
+        vat = "" if total.net_minor is None else f"  VAT {format_plain_amount(total.vat_minor, currency)}"
         amount = format_plain_amount(total.gross_minor, currency)
-        yield f"  {truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity:>7}{amount:>12}{vat}"
+        yield f"  {truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity:>7} {amount:>11}{vat}"
 
 
 def _rate_label(group: SalesGroup) -> str:
-    if group.kind != "sale":
-        return f"{group.kind}s"
-    return "none stated" if group.rate < 0 else f"{group.rate / 100:g} %"
+    if group.rate >= 0:
+        return f"{group.rate / 100:g} %"
+    return "none stated" if group.kind == "sale" else f"{group.kind}s"
 
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
-    return z_report.ReportHeading(journal.register.name, _format_minute, logs.cashier_name)
+    return z_report.ReportHeading(journal.register.name, _format_minute, lambda number: logs.cashiers.get(number, ""))
 
 
 def _format_minute(time_ms: int) -> str:
@@ -229,8 +215,10 @@ def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
         print_json({**fields, "fingerprint": journal.register.fingerprint, **integrity})
 
 
-def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:
-    """Encode as UTF-8 with a byte order mark, without which spreadsheets guess the wrong encoding."""
-    buffer = StringIO(newline="")
-    csv.writer(buffer).writerows(table)
-    return buffer.getvalue().encode("utf-8-sig")
+def _csv_rows(logs: RegisterJournals) -> Iterator[Sequence[str | int]]:
+    yield COLUMNS
+    for journal in logs.journals:
+        for daily in journal.days:
+            yield from sales_rows(
+                journal.register.name, daily.day.z if daily.signed else None, daily.lines, logs.currency
+            )

@@ -44,13 +44,14 @@ def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     views = DeviceViews(inspector.root)
     recovered = RecoveryView(views.cards, views.devices, inspector.root)
     known = [(log, log.genesis) for log in logs if log.genesis is not None]
-    untrusted = inspector.untrusted_from(logs)
+    evidence = inspector.trust_evidence(logs)
+    untrusted = evidence.untrusted_from
     for log, genesis in known:
         views.cards.open_log(log.log_id, genesis)
         recovered.open_log(log.log_id, genesis)
         if log.log_id in untrusted:
             views.cards.contest(log.log_id, untrusted[log.log_id])
-    for statement in inspector.revocations(logs):
+    for statement in evidence.revocations:
         views.cards.revoke(statement)
     for log, genesis in sorted(known, key=lambda pair: pair[1].lane is not Lane.CONTROL):
         for batch in inspector.batches(log):

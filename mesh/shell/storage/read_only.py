@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
+from mesh.core.codec import decode_validated
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement, parse_revocation
+from mesh.entries.fields import KIND
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.replication.frontier import Branch
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, read_certificate
@@ -21,6 +23,7 @@ from mesh.shell.storage.store import BatchStore, Durability, StoredBatch, Stored
 from mesh.views.membership.trust import TrustView
 
 STORE_FILES: Final = ("own.db", "replica.db")
+_TRUST_KINDS: Final = frozenset({Kind.FORK_PROOF, Kind.REVOCATION})
 
 
 class NotFoundInStore(LocalError):
@@ -62,6 +65,14 @@ class InspectedEntry:
     problem: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class TrustEvidence:
+    untrusted_from: dict[bytes, int]
+    """The first untrusted seq of each forked log, from stored branches and fork proofs."""
+    revocations: list[RevocationStatement]
+    """The validly signed revocations in the control logs and in own.db's revocation table."""
+
+
 @dataclass(slots=True)
 class StoreInspector:
     """Reader of one device directory. Its methods skip unreadable data and add a message to `problems`."""
@@ -74,35 +85,32 @@ class StoreInspector:
         der = read_certificate(self.directory / CERTIFICATE_FILE, "this device's certificate")
         return parse_device_certificate(der, self.root)
 
-    def logs(self) -> list[InspectedLog]:
-        """Return the logs of both stores, the device's own first."""
-        return [log for name in STORE_FILES if (self.directory / name).exists() for log in self._read_logs(name)]
+    def logs(self, *, measure: bool = True) -> list[InspectedLog]:
+        """Return the logs of both stores, the device's own first. Sizes are 0 without `measure`, which is slow."""
+        names = [name for name in STORE_FILES if (self.directory / name).exists()]
+        return [log for name in names for log in self._read_logs(name, measure=measure)]
 
-    def untrusted_from(self, logs: list[InspectedLog]) -> dict[bytes, int]:
-        """Return the first untrusted seq of each forked log, from stored branches and fork proofs."""
+    def trust_evidence(self, logs: list[InspectedLog]) -> TrustEvidence:
         untrusted = {log.log_id: min(branch.from_seq for branch in log.forks) for log in logs if log.forks}
-        for log in logs:
-            if log.genesis is None or log.genesis.lane is not Lane.CONTROL:
-                continue
-            for inspected in self.entries(log):
-                if inspected.entry is None or inspected.entry.kind != Kind.FORK_PROOF:
-                    continue
-                try:
-                    proof = check_fork_proof(inspected.entry.body, self.root)
-                except PeerError:
-                    continue
-                untrusted[proof.log_id] = min(proof.seq, untrusted.get(proof.log_id, proof.seq))
-        return untrusted
+        revocations = []
+        for kind, body in self._trust_entries(logs):
+            with suppress(PeerError):
+                if kind == Kind.REVOCATION:
+                    revocations.append(parse_revocation(body, self.root))
+                else:
+                    proof = check_fork_proof(body, self.root)
+                    untrusted[proof.log_id] = min(proof.seq, untrusted.get(proof.log_id, proof.seq))
+        return TrustEvidence(untrusted, revocations)
 
-    def trust(self, logs: list[InspectedLog], untrusted: dict[bytes, int]) -> TrustView:
-        """Build a trust view from the stored revocations and the result of :meth:`untrusted_from`."""
+    def trust(self, logs: list[InspectedLog], evidence: TrustEvidence) -> TrustView:
+        """Build a trust view that covers `logs`."""
         trust = TrustView()
         known = [(log, log.genesis) for log in logs if log.genesis is not None]
         for log, genesis in known:
             trust.open_log(log.log_id, genesis.certificate.serial)
-            if log.log_id in untrusted:
-                trust.contest(log.log_id, untrusted[log.log_id])
-        for statement in self.revocations(logs):
+            if log.log_id in evidence.untrusted_from:
+                trust.contest(log.log_id, evidence.untrusted_from[log.log_id])
+        for statement in evidence.revocations:
             trust.revoke(statement)
         for log, genesis in known:
             if genesis.certificate.serial in trust.revocations:
@@ -110,14 +118,6 @@ class StoreInspector:
                     if inspected.entry is not None:
                         trust.hold(log.log_id, inspected.seq, inspected.entry.prev, [inspected.entry.id])
         return trust
-
-    def revocations(self, logs: list[InspectedLog]) -> Iterator[RevocationStatement]:
-        """Yield the validly signed revocations in the control logs and in own.db's revocation table."""
-        for body in self._revocation_bodies([log for log in logs if log.genesis and log.genesis.lane is Lane.CONTROL]):
-            try:
-                yield parse_revocation(body, self.root)
-            except PeerError:
-                continue
 
     def batches(self, log: InspectedLog) -> Iterator[EntryBatch]:
         try:
@@ -132,17 +132,26 @@ class StoreInspector:
         except StorageError as error:
             self.problems.append(str(error))
 
-    def _revocation_bodies(self, control: list[InspectedLog]) -> Iterator[bytes]:
-        for log in control:
-            yield from (
-                item.entry.body for item in self.entries(log) if item.entry and item.entry.kind == Kind.REVOCATION
-            )
-        if (self.directory / STORE_FILES[0]).exists():
+    def _trust_entries(self, logs: list[InspectedLog]) -> Iterator[tuple[int, bytes]]:
+        """Yield the kind and body of each fork proof and revocation."""
+        control = [log for log in logs if log.genesis is not None and log.genesis.lane is Lane.CONTROL]
+        for name in (name for name in STORE_FILES if (self.directory / name).exists()):
             try:
-                with closing(self._open(STORE_FILES[0])) as store:
-                    yield from [body for _, body in store.statements()]
+                with closing(self._open(name)) as store:
+                    for log in (log for log in control if log.file == name):
+                        yield from self._trust_entries_of(store, log)
+                    if name == STORE_FILES[0]:
+                        yield from [(Kind.REVOCATION, body) for _, body in store.statements()]
             except StorageError as error:
-                self.problems.append(f"{STORE_FILES[0]}: {error}")
+                self.problems.append(f"{name}: {error}")
+
+    def _trust_entries_of(self, store: BatchStore, log: InspectedLog) -> Iterator[tuple[int, bytes]]:
+        try:
+            for batch in filter(_may_affect_trust, store.stored_batches(log.log_id)):
+                entries = (inspected.entry for inspected in self._decode_entries(batch, 0, None))
+                yield from ((entry.kind, entry.body) for entry in entries if entry and entry.kind in _TRUST_KINDS)
+        except StorageError as error:
+            self.problems.append(str(error))
 
     def entries(self, log: InspectedLog, first_seq: int = 0, last_seq: int | None = None) -> Iterator[InspectedEntry]:
         """Yield the entries in an inclusive seq range, branch by branch."""
@@ -157,11 +166,11 @@ class StoreInspector:
     def _open(self, name: str) -> BatchStore:
         return BatchStore(self.directory / name, Durability.PROCESS, read_only=True)
 
-    def _read_logs(self, name: str) -> Iterator[InspectedLog]:
+    def _read_logs(self, name: str, *, measure: bool) -> Iterator[InspectedLog]:
         try:
             with closing(self._open(name)) as store:
                 for log in store.logs():
-                    size, unverified = store.log_size(log.log_id)
+                    size, unverified = store.log_size(log.log_id) if measure else (0, 0)
                     yield InspectedLog(name, log.log_id, self._parse_genesis(name, log), log.branches, size, unverified)
         except (StorageError, PeerError) as error:
             self.problems.append(f"{name}: {error}")
@@ -187,6 +196,15 @@ class StoreInspector:
             except PeerError as error:
                 self.problems.append(f"the entry at seq {seq} cannot be read: {error}")
                 yield InspectedEntry(batch.branch, seq, data, None, str(error))
+
+
+def _may_affect_trust(batch: StoredBatch) -> bool:
+    """Return False if a quick look finds no fork proof or revocation. Most control entries are acknowledgements."""
+    try:
+        entries = split_batch(batch.last_seq - batch.first_seq + 1, batch.blob)
+        return any(decode_validated(entry)[KIND] in _TRUST_KINDS for entry in entries)
+    except (PeerError, LookupError, TypeError):
+        return True
 
 
 def inspect_directory(directory: Path) -> StoreInspector:

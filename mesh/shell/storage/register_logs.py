@@ -6,23 +6,28 @@ Every complete replica gives the same report. Missing and invalid entries are co
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis
+from mesh.core.chain import Fields, Genesis
 from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
 from mesh.core.entry import Entry
-from mesh.core.kinds import SELLING, Lane
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.entries.table import validation_error
+from mesh.entries.till import ClosingTotals
 from mesh.errors import LocalError, StorageError
-from mesh.shell.storage.read_only import InspectedLog, StoreInspector, inspect_directory
+from mesh.shell.storage.read_only import InspectedLog, StoreInspector, TrustEvidence, inspect_directory
 from mesh.views.device_views import DeviceViews
+from mesh.views.lists.staff import cashier_names
 from mesh.views.membership.trust import TrustView
-from mesh.views.register.day import money_logs
-from mesh.views.register.sales import DaySales, sales_by_day
+from mesh.views.register.day import BusinessDay, days_of_shifts
+from mesh.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
+from mesh.views.sales.journal import fields_of, post_shifts
+from mesh.views.sales.log_order import money_logs
+from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
 
 
 class UnknownRegister(LocalError):
@@ -30,11 +35,24 @@ class UnknownRegister(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
+class ReportedDay:
+    """A business day with its computed totals, its signed totals (None while it is open) and its receipt lines."""
+
+    day: BusinessDay
+    signed: ClosingTotals | None
+    lines: dict[SalesGroup, SalesTotal]
+
+    @property
+    def ties_out(self) -> bool:
+        return self.day.ties_out(self.signed)
+
+
+@dataclass(frozen=True, slots=True)
 class RegisterJournal:
     """A register's business days, oldest first."""
 
     register: DeviceCertificate
-    days: tuple[DaySales, ...]
+    days: tuple[ReportedDay, ...]
     missing: int
     """Entries that are known to exist and are not here."""
     invalid: int
@@ -47,18 +65,9 @@ class RegisterJournals:
 
     journals: tuple[RegisterJournal, ...]
     currency: Currency
-    views: DeviceViews
+    cashiers: dict[int, str]
+    """The names of current and former cashiers by number."""
     problems: Sequence[str]
-
-    def product_name(self, catalogue: bytes, number: int) -> str:
-        """Return a product's name in the price list that it was sold from; empty for a manually entered amount."""
-        price_list = self.views.catalogue.named(catalogue.hex()) if catalogue else None
-        found = None if price_list is None else price_list.product(number)
-        return "" if found is None else found.name
-
-    def cashier_name(self, number: int) -> str:
-        staff = self.views.staff.current()
-        return "" if staff is None else staff.name_of(number)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,16 +82,17 @@ class _ReadableLog:
         return self.inspected.log_id
 
 
-def read_journals(directory: Path, name: str | None) -> RegisterJournals:
-    """Read the journal of every register called `name`, or of the device in `directory` if `name` is None."""
+def read_journals(directory: Path, name: str | None, hour_of: Callable[[int], str] = str) -> RegisterJournals:
+    """Read the journal of every register called `name`, or of the device in `directory` if `name` is None.
+
+    `hour_of` formats Unix time in milliseconds as a date and hour. Other registers' money logs are not read.
+    """
     inspector = inspect_directory(directory)
     own = inspector.own_certificate()
-    logs = inspector.logs()
-    untrusted, readable = (
-        inspector.untrusted_from(logs),
-        [_ReadableLog(log, log.genesis) for log in logs if log.genesis is not None],
-    )
-    views, trust = _fold_control_logs(inspector, readable, untrusted), inspector.trust(logs, untrusted)
+    readable = [_ReadableLog(log, log.genesis) for log in inspector.logs(measure=False) if log.genesis is not None]
+    registers = _select_registers(readable, own, name, directory)
+    evidence = inspector.trust_evidence([log.inspected for log in readable])
+    views = _fold_manager_logs(inspector, readable, evidence)
     document = views.venue.document()
     if document is None and inspector.problems:
         raise StorageError(
@@ -91,70 +101,82 @@ def read_journals(directory: Path, name: str | None) -> RegisterJournals:
         )
     if document is None:
         raise LocalError(f"{directory} has no venue configuration, so the currency is unknown: sync it first")
-    by_device: defaultdict[int, list[_ReadableLog]] = defaultdict(list)
-    for log in readable:
-        by_device[log.genesis.certificate.serial].append(log)
-    sellers = {log.genesis.certificate.serial: log.genesis.certificate for log in readable}
-    sellers = {serial: seller for serial, seller in sellers.items() if seller.roles & SELLING} | {own.serial: own}
-    selected = [
-        seller
-        for seller in sellers.values()
-        if (seller == own if name is None else same_device_name(seller.name, name))
-    ]
-    if not selected:
-        known = (
-            ", ".join(sorted({repr(seller.name) for seller in sellers.values() if seller.roles & SELLING})) or "none"
-        )
-        raise UnknownRegister(
-            f"no log of a register named {name!r} is stored in {directory} (known registers: {known}). If it has made "
-            "sales, they have not been replicated here yet: run this on the register itself"
-        )
-    journals = tuple(
-        _read_journal(inspector, seller, by_device[seller.serial], trust)
-        for seller in sorted(selected, key=lambda seller: seller.serial)
+    name_of, journals = product_names(views.catalogue.known()), []
+    for register in registers:
+        logs = [log for log in readable if log.genesis.certificate.serial == register.serial]
+        entries = _TrustedEntries(inspector, logs, inspector.trust([log.inspected for log in logs], evidence))
+        days = tuple(_reported_days(register, entries, name_of, hour_of))
+        journals.append(RegisterJournal(register, days, entries.missing, entries.invalid))
+    problems = tuple(dict.fromkeys(inspector.problems))
+    return RegisterJournals(tuple(journals), document.currency, cashier_names(views.staff.known()), problems)
+
+
+def _select_registers(
+    logs: Sequence[_ReadableLog], own: DeviceCertificate, name: str | None, directory: Path
+) -> list[DeviceCertificate]:
+    if name is None:
+        return [own]
+    authors = {log.genesis.certificate.serial: log.genesis.certificate for log in logs} | {own.serial: own}
+    sellers = [author for _, author in sorted(authors.items()) if author.roles & SELLING or author == own]
+    if selected := [seller for seller in sellers if same_device_name(seller.name, name)]:
+        return selected
+    known = ", ".join(sorted({repr(seller.name) for seller in sellers if seller.roles & SELLING})) or "none"
+    raise UnknownRegister(
+        f"no log of a register named {name!r} is stored in {directory} (known registers: {known}). If it has made "
+        "sales, they have not been replicated here yet: run this on the register itself"
     )
-    return RegisterJournals(journals, document.currency, views, tuple(dict.fromkeys(inspector.problems)))
 
 
-def _fold_control_logs(
-    inspector: StoreInspector, readable: Sequence[_ReadableLog], untrusted: Mapping[bytes, int]
-) -> DeviceViews:
+def _fold_manager_logs(inspector: StoreInspector, logs: Sequence[_ReadableLog], evidence: TrustEvidence) -> DeviceViews:
     """Build the views of price lists, staff and venue configuration."""
     views = DeviceViews(inspector.root)
-    control = [log for log in readable if log.genesis.lane is Lane.CONTROL]
+    control = [
+        log for log in logs if log.genesis.lane is Lane.CONTROL and Role.MANAGER in log.genesis.certificate.roles
+    ]
     for log in control:
         views.cards.open_log(log.log_id, log.genesis)
-    for statement in inspector.revocations([log.inspected for log in control]):
+    for statement in evidence.revocations:
         views.cards.revoke(statement)
     for log in control:
         for batch in inspector.batches(log.inspected):
-            views.fold(batch, log.genesis, untrusted.get(log.log_id))
+            views.fold(batch, log.genesis, evidence.untrusted_from.get(log.log_id))
     return views
 
 
-def _read_journal(
-    inspector: StoreInspector, register: DeviceCertificate, logs: Sequence[_ReadableLog], trust: TrustView
-) -> RegisterJournal:
-    known_seq: defaultdict[bytes, int] = defaultdict(lambda: -1)
-    for log in logs:
-        for head in log.genesis.known_heads:
-            known_seq[head.log_id] = max(known_seq[head.log_id], head.seq)
-    missing = invalid = 0
+def _reported_days(
+    register: DeviceCertificate, entries: Iterable[Fields], name_of: ProductNameLookup, hour_of: Callable[[int], str]
+) -> Iterator[ReportedDay]:
+    shifts = post_shifts(entries, register.name, register.serial, deduplicate=True)
+    for day, signed, records in days_of_shifts(shifts):
+        if records:
+            hours = group_by_hour(records, hour_of)
+            yield ReportedDay(day, signed, group_postings({hour: tally(hours[hour]) for hour in hours}, name_of))
 
-    def entries() -> Iterator[Entry]:
-        nonlocal missing, invalid
-        for log in money_logs(logs):
-            stored = _entries_by_seq(inspector, log)
-            missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
+
+@dataclass(slots=True)
+class _TrustedEntries:
+    """A register's valid and trusted money entries in order. Iterating over them counts the others."""
+
+    inspector: StoreInspector
+    logs: Sequence[_ReadableLog]
+    trust: TrustView
+    missing: int = 0
+    invalid: int = 0
+
+    def __iter__(self) -> Iterator[Fields]:
+        known_seq: defaultdict[bytes, int] = defaultdict(lambda: -1)
+        for log in self.logs:
+            for head in log.genesis.known_heads:
+                known_seq[head.log_id] = max(known_seq[head.log_id], head.seq)
+        for log in money_logs(self.logs):
+            stored = _entries_by_seq(self.inspector, log)
+            self.missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
             for seq, entry in sorted(stored.items()):
-                violation = validation_error(entry, log.genesis, inspector.root)
-                if violation is None and trust.counts(log.log_id, seq, entry.id):
-                    yield entry
+                violation = validation_error(entry, log.genesis, self.inspector.root)
+                if violation is None and self.trust.counts(log.log_id, seq, entry.id):
+                    yield fields_of(entry)
                 else:
-                    invalid += 1
-
-    days = tuple(sales_by_day(entries()))
-    return RegisterJournal(register, days, missing, invalid)
+                    self.invalid += 1
 
 
 def _entries_by_seq(inspector: StoreInspector, log: _ReadableLog) -> dict[int, Entry]:

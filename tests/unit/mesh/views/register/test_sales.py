@@ -21,16 +21,16 @@ from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.shell.storage.register_logs import UnknownRegister, read_journals
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, ConfigFields, make_initial_change
-from mesh.views.register.day import money_logs
 from mesh.views.register.sales import (
     DaySales,
-    allocate_tenders,
     group_sales,
     sales_by_day,
     split_by_method,
     spreadsheet_rows,
 )
 from mesh.views.register.vat import net_amounts
+from mesh.views.sales.allocation import allocate_tenders
+from mesh.views.sales.log_order import money_logs
 from tests.factory import LogWriter, Venue
 from tests.ondisk.make import put
 from tests.unit.mesh.views.register.test_day import worked_example
@@ -135,7 +135,9 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
     log.append(Kind.TILL, TillBody(TillAction.FLOAT, 0, 1000).encode())
     for number in range(1, 5):
         line = OrderLine(LineKind.GOODS, 0, 1, 100, 0, 0, None, 100, None)
-        sale = SaleBody(number, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 100, b""),))
+        sale = SaleBody(
+            number, number.to_bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 100, b""),)
+        )
         log.append(Kind.SALE, sale.encode())
     (item,) = sales_by_day(map(decode_entry, log.entries[1:]))
     log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=item.day.closing).encode())
