@@ -5,7 +5,7 @@ The API computes its own closings. These derive from the signed log entries alon
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import tzinfo
@@ -14,6 +14,8 @@ from gateway.fiscal.formats import format_euros, format_percentage, format_times
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.entries.sale import LineKind, SaleBody
+from mesh.views.sales.postings import Posting, sale_postings
+from mesh.views.sales.totals import sum_totals, vat_by_rate
 
 SALE_COLUMNS = (
     *("register", "certificate", "receipt", "time", "line", "what", "quantity", "unit price", "discount", "VAT %"),
@@ -39,9 +41,7 @@ class Signed:
 @dataclass(slots=True)
 class _PeriodTotals:
     numbers: list[int] = field(default_factory=list)
-    gross: int = 0
-    vat: int = 0
-    net: defaultdict[int | None, int] = field(default_factory=lambda: defaultdict(int))
+    postings: Counter[Posting] = field(default_factory=Counter)
     perpetual: int = 0
     absolute: int = 0
 
@@ -69,7 +69,8 @@ def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object
     totals: defaultdict[int, tuple[int, int]] = defaultdict(lambda: (0, 0))
     periods: dict[tuple[str, int, int, str], _PeriodTotals] = {}
     for signed in sales:
-        gross = sum(line.gross_minor for line in signed.sale.order.lines)
+        postings = sale_postings(signed.sale)
+        gross = sum_totals(vat_by_rate(postings).values()).gross_minor
         perpetual, absolute = totals[signed.author.serial]
         totals[signed.author.serial] = perpetual, absolute = perpetual + gross, absolute + abs(gross)
         for granularity, chars in enumerate(_PERIOD_PREFIX_CHARS):
@@ -81,20 +82,18 @@ def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object
             )
             period = periods.setdefault(key, _PeriodTotals())
             period.numbers.append(signed.sale.number)
-            period.gross += gross
+            period.postings.update(postings)
             period.perpetual, period.absolute = perpetual, absolute
-            for line in signed.sale.order.lines:
-                net = line.gross_minor if line.net_minor is None else line.net_minor
-                period.net[line.rate] += net
-                period.vat += line.gross_minor - net
     for (name, serial, _, period_name), period in sorted(periods.items()):
+        rates = vat_by_rate(period.postings)
+        total = sum_totals(rates.values())
         by_rate = "; ".join(
-            f"{'none' if rate is None else format_percentage(rate)}: {format_euros(net)}"
-            for rate, net in sorted(period.net.items(), key=lambda item: -(item[0] or 0))
+            f"{'none' if rate is None else format_percentage(rate)}: {format_euros(lines.without_vat_minor)}"
+            for rate, lines in sorted(rates.items(), key=lambda item: -(item[0] or 0))
         )
         yield (
             *(name, f"{serial:x}", period_name, len(period.numbers), min(period.numbers), max(period.numbers)),
-            format_euros(period.gross),
+            format_euros(total.gross_minor),
             by_rate,
-            *map(format_euros, (period.vat, period.perpetual, period.absolute)),
+            *map(format_euros, (total.vat_minor, period.perpetual, period.absolute)),
         )

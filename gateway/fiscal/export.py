@@ -12,14 +12,13 @@ about.json          time zone and creation time
 
 from __future__ import annotations
 
-import csv
 import json
 import zipfile
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from io import BytesIO, StringIO
+from io import BytesIO
 from pathlib import Path
 from typing import Final
 from zoneinfo import ZoneInfo
@@ -32,6 +31,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry, verify_signature
 from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.text import encode_csv
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
@@ -156,9 +156,7 @@ def _build_tables(verified: _VerifiedSales, zone: str) -> dict[str, bytes]:
 
 
 def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
-    buffer = StringIO(newline="")
-    csv.writer(buffer).writerows([columns, *rows])
-    return buffer.getvalue().encode("utf-8-sig")
+    return encode_csv([columns, *rows])
 
 
 def _json_lines(values: Iterable[object]) -> bytes:

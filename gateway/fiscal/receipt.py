@@ -1,11 +1,12 @@
 """The entries, VAT breakdown and totals of a receipt in the fiscal API's format.
 
-The API computes no sums. They are built from the line amounts that the register stored, so rounding matches the
+The API computes no sums. They group the postings of the lines that the register stored, so rounding matches the
 customer's receipt. A refunded line is a RETURN entry with positive amounts; the sums are signed.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -15,6 +16,8 @@ from gateway.fiscal.formats import JsonObject, format_euros, format_percentage
 from mesh.entries.sale import LineKind, OrderLine
 from mesh.errors import LocalError
 from mesh.views.register.vat import net_amount
+from mesh.views.sales.postings import receipt_postings
+from mesh.views.sales.totals import sum_lines, sum_totals
 
 
 class NoVatCode(LocalError):
@@ -62,21 +65,18 @@ _EXEMPT: Final = "VAT_EXEMPTION"
 
 def build_receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
     """Build `entries`, `breakdown` and `totals`, or raise :class:`NoVatCode`."""
-    sums: dict[int | None, tuple[int, int]] = {}
-    for named in lines:
-        rate = named.line.rate if codes.code_for(named.line.rate) is not None else None
-        gross, net = sums.get(rate, (0, 0))
-        sums[rate] = gross + named.line.gross_minor, net + _net(named.line)
-    total, total_net = (sum(pair[index] for pair in sums.values()) for index in (0, 1))
+    postings = receipt_postings(b"", [named.line for named in lines], (), is_refund=False)
+    rates = sum_lines(Counter(postings), lambda line: None if codes.code_for(line.rate) is None else line.rate)
+    total = sum_totals(rates.values())
     return {
         "entries": [_entry(named, codes) for named in lines],
-        "breakdown": [_vat(rate, gross, net, codes) for rate, (gross, net) in sums.items()],
-        "totals": {"vat": _amounts(total, total_net)},
+        "breakdown": [_vat(rate, part.gross_minor, part.without_vat_minor, codes) for rate, part in rates.items()],
+        "totals": {"vat": _amounts(total.gross_minor, total.without_vat_minor)},
     }
 
 
 def _net(line: OrderLine) -> int:
-    return line.gross_minor if line.net_minor is None else line.net_minor
+    return line.gross_minor if line.net_minor is None or line.rate is None else line.net_minor
 
 
 def _vat(rate: int | None, gross_minor: int, net_minor: int, codes: VatCodes) -> JsonObject:

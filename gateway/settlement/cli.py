@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import csv
 import json
 import signal
-from collections.abc import Iterable, Sequence
 from contextlib import closing
 from datetime import datetime
-from functools import partial
-from io import StringIO
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -21,21 +18,22 @@ from gateway.settlement.app import run_settlement
 from gateway.settlement.audit import REBUILD_NEEDED, audit
 from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.products import cashier_names
 from gateway.settlement.report import ledger_report
 from gateway.settlement.service import UploadSummary
 from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListener
 from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
-from gateway.settlement.takings import compute_takings
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.inspection import format_time
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.core.text import encode_csv
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
@@ -127,7 +125,7 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
 @_DIRECTORY
 @_JSON
 def show(directory: Path, as_json: bool) -> None:
-    """Show totals, cash by till, double spends and warnings. Works while the service runs."""
+    """Show totals, amounts owed, drawers, double spends and warnings. Works while the service runs."""
     with exit_on_error():
         identity = load_identity(directory)
         with closing(SqliteLedger(_checked_ledger_path(directory), identity.root, read_only=True)) as ledger:
@@ -146,7 +144,8 @@ def show(directory: Path, as_json: bool) -> None:
 def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | None, to_products: Path | None) -> None:
     """Show takings by device, hour and product. Works while the service runs.
 
-    Each bar is owed its sales less its refunds. Hours follow the devices' clocks, in this machine's time zone.
+    Each bar is owed its wristband and voucher sales, less its refunds. Hours follow the devices' clocks, in this
+    machine's time zone.
     """
     with exit_on_error():
         for path in (to_csv, to_wristbands, to_products):
@@ -155,21 +154,24 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
         with closing(
             SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
         ) as ledger:
-            config, report, names = ledger.document(), compute_takings(ledger, _start_of_hour), cashier_names(ledger)
-        if config is None:
-            raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
-        for line in takings_report.takings_lines(report, config.currency, _format_hour):
-            echo(line)
-        for line in takings_report.payment_lines(report, config.currency, lambda number: names.get(number, "")):
-            echo(line)
-        for line in takings_report.product_lines(report.products, config.currency):
-            echo(line)
-        if to_products is not None:
-            write_new_file(to_products, _encode_csv(takings_report.product_rows(report.products, config.currency)))
-        if to_csv is not None:
-            write_new_file(to_csv, _encode_csv(takings_report.takings_rows(report, config.currency, _format_hour)))
-        if to_wristbands is not None:
-            write_new_file(to_wristbands, _encode_csv(takings_report.wristband_rows(report, config.currency)))
+            config = ledger.document()
+            if config is None:
+                raise LocalError(
+                    "the currency is unknown because no venue configuration has arrived: connect a gateway"
+                )
+            freeze_loaded_objects()
+            report, currency = ledger.takings(_start_of_hour), config.currency
+            echo_lines(takings_report.takings_lines(report, currency, _format_hour))
+            echo_lines(takings_report.payment_lines(report, currency))
+            echo_lines(takings_report.cashier_lines(report, currency, ledger.cashier_names()))
+            echo_lines(takings_report.product_lines(report.products, currency))
+            if to_products is not None:
+                write_new_file(to_products, encode_csv(takings_report.product_rows(report.products, currency)))
+            if to_csv is not None:
+                write_new_file(to_csv, encode_csv(takings_report.takings_rows(report, currency, _format_hour)))
+            if to_wristbands is not None:
+                rows = takings_report.wristband_rows(ledger.wristband_balances(), currency)
+                write_new_file(to_wristbands, encode_csv(rows))
 
 
 @settlement.command("stock")
@@ -198,26 +200,23 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
             for line in stock_lines(stocks, incomplete_bars):
                 echo(line)
         if to_csv is not None:
-            write_new_file(to_csv, _encode_csv(stock_rows(stocks)))
+            write_new_file(to_csv, encode_csv(stock_rows(stocks)))
         if to_sales is not None:
-            write_new_file(to_sales, _encode_csv(withdrawal_rows(stocks)))
+            write_new_file(to_sales, encode_csv(withdrawal_rows(stocks)))
 
 
+@cache
 def _start_of_hour(time_ms: int) -> int:
     """Round down to the local hour. The UTC offset may not be a whole number of hours."""
-    moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
+    try:
+        moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
+    except (ValueError, OverflowError, OSError):
+        return time_ms  # Devices can sign times that are out of range.
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
 
 
 def _format_hour(start_ms: int) -> str:
-    return datetime.fromtimestamp(start_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
-
-
-def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:
-    """Encode as UTF-8 with a byte order mark, which spreadsheets need to detect the encoding."""
-    buffer = StringIO(newline="")
-    csv.writer(buffer).writerows(table)
-    return buffer.getvalue().encode("utf-8-sig")
+    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)
 
 
 @settlement.command()

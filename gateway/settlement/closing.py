@@ -1,16 +1,13 @@
-"""Read-only queries for the end-of-night report: cash, sales, caps, open bars, reimbursements and reused vouchers."""
+"""Read-only queries for the end-of-night report: caps, open bars, reimbursements and reused vouchers."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-
 from gateway.settlement.accounts import WristbandAccounts
-from gateway.settlement.ledger import CASH_OPERATIONS, SALES_OPERATIONS, Account
 from gateway.settlement.logs import LedgerLogs
-from gateway.settlement.results import DeviceSales, PostedReimbursement, ReusedVoucher, TillCash, VoucherSale
+from gateway.settlement.results import PostedReimbursement, ReusedVoucher, VoucherSale
 from gateway.settlement.rows import LedgerRows
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.tap_body import decode_taps
 from mesh.entries.tap_validation import validate_taps
 from mesh.views.membership.devices import DevicesView
@@ -19,37 +16,6 @@ from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, VouchersView
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
-
-
-def cash_by_till(rows: LedgerRows, logs: LedgerLogs) -> list[TillCash]:
-    """Return each device's top-ups and payouts, sorted by name. They sum to the account `TOP_UP_CASH`."""
-    devices = {log.number: log.certificate for log in logs.by_id.values()}
-    taken_minor: defaultdict[int, int] = defaultdict(int)
-    paid_out_minor: defaultdict[int, int] = defaultdict(int)
-    for log, operation, amount_minor in rows.posted(Account.TOP_UP_CASH, CASH_OPERATIONS):
-        if operation == Operation.PAYOUT:
-            paid_out_minor[devices[log].serial] += abs(amount_minor)
-        else:
-            taken_minor[devices[log].serial] += amount_minor
-    names = {device.serial: device.name for device in devices.values()}
-    serials = sorted(taken_minor.keys() | paid_out_minor.keys(), key=lambda serial: (names[serial], serial))
-    return [TillCash(names[serial], serial, taken_minor[serial], paid_out_minor[serial]) for serial in serials]
-
-
-def sold_by_device(rows: LedgerRows, logs: LedgerLogs) -> list[DeviceSales]:
-    """Return each device's sales and refunds, sorted by name. They sum to the account `VENUE_SALES`."""
-    devices = {log.number: log.certificate for log in logs.by_id.values()}
-    names: dict[int, str] = {}
-    sold_minor: defaultdict[int, int] = defaultdict(int)
-    refunded_minor: defaultdict[int, int] = defaultdict(int)
-    for log, operation, amount_minor in rows.posted(Account.VENUE_SALES, SALES_OPERATIONS):
-        device = devices[log]
-        names[device.serial] = device.name
-        (sold_minor if operation == Operation.SALE else refunded_minor)[device.serial] += abs(amount_minor)
-    return [
-        DeviceSales(name, serial, sold_minor[serial], refunded_minor[serial])
-        for serial, name in sorted(names.items(), key=lambda item: (item[1], item[0]))
-    ]
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:

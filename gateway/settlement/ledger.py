@@ -70,12 +70,6 @@ CONTRA_ACCOUNT: Final[dict[int, Account]] = {
 }
 """The account on the other side of card liability, by operation."""
 
-CASH_OPERATIONS: Final = frozenset(
-    operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.TOP_UP_CASH
-)
-SALES_OPERATIONS: Final = frozenset(
-    operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.VENUE_SALES
-)
 _SELF_CONTAINED_OPERATIONS: Final = frozenset(int(operation) for operation in Operation) - ABOUT_BYTES.keys()
 """Operations that refer to no other tap or wristband."""
 _FINGERPRINT_PART_BYTES: Final = 4

@@ -20,12 +20,14 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.rules import RULES_INITIAL
+from mesh.entries.staff import decode_staff
 from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.tap_validation import author_of
 from mesh.entries.transaction import Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
 from mesh.views.config.document import VenueConfigView
 from mesh.views.lists.catalogue import CatalogueView
+from mesh.views.lists.staff import StaffView
 from mesh.views.lists.stock import StockView
 from mesh.views.membership.trust import TrustView
 
@@ -126,6 +128,16 @@ class LedgerLogs:
         """Return the accounting rules version that the venue has adopted."""
         config = self.document.document()
         return RULES_INITIAL if config is None else config.rules
+
+    def read_staff_lists(self) -> StaffView:
+        """Read the managers' logs for the staff lists, on which no posting depends."""
+        staff = StaffView(decode_staff, self.trust)
+        for log in self.by_id.values():
+            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
+                for entry_id, data in self._rows.entries(log.number):
+                    if (entry := decode_entry(data)).kind == Kind.STAFF:
+                        staff.fold(log.log_id, entry.seq, entry_id, log.certificate.roles, entry.body)
+        return staff
 
     def _load_manager_log(self, log: LedgerLog) -> None:
         for entry_id, data in self._rows.entries(log.number):

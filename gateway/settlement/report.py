@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Final
 
+from gateway.settlement.drawers import drawer_fields
 from gateway.settlement.ledger import Account
 from gateway.settlement.results import ImplicatedDevice, LedgerTotals, PostedConflict
 from gateway.settlement.venue_ledger import VenueLedger
@@ -67,6 +68,7 @@ def _trust_section(ledger: VenueLedger) -> dict[str, object]:
 
 
 def _takings_section(ledger: VenueLedger) -> dict[str, object]:
+    takings = ledger.takings()
     return {
         "currency": None if (config := ledger.document()) is None else config.currency.code,
         "sold": [
@@ -75,24 +77,19 @@ def _takings_section(ledger: VenueLedger) -> dict[str, object]:
                 "serial": str(sales.serial),
                 "sold_minor": sales.sold_minor,
                 "back_minor": sales.back_minor,
+                "vouchers_minor": sales.vouchers_minor,
                 "owed_minor": sales.owed_minor,
+                "deposits_charged_minor": sales.deposits_charged_minor,
+                "deposits_returned_minor": sales.deposits_returned_minor,
+                "tips_minor": sales.tips_minor,
             }
-            for sales in ledger.sold_by_device()
+            for sales in takings.sold_by_device()
         ],
         "left": [
             {"card": wristband.hex(), "wristband": wristband_number(wristband), "left_minor": left}
             for wristband, left in ledger.left_on_wristbands(LISTED_MAX)
         ],
-        "cash": [
-            {
-                "device": till.name,
-                "serial": str(till.serial),
-                "taken_minor": till.taken_minor,
-                "paid_out_minor": till.paid_out_minor,
-                "box_minor": till.box_minor,
-            }
-            for till in ledger.cash_by_till()
-        ],
+        "cash": drawer_fields(takings),
     }
 
 

@@ -122,31 +122,50 @@ class RevokedLog:
 
 @dataclass(frozen=True, slots=True)
 class TillCash:
-    """A device's top-ups and payouts, for reconciling its cash box."""
+    """The cash that moved through a device's drawer. `taken_minor` is top-ups, and `sales_minor` is net of refunds."""
 
     name: str
     serial: int
     taken_minor: int
     paid_out_minor: int
+    sales_minor: int = 0
+    rounding_minor: int = 0
+    put_in_minor: int = 0
+    taken_out_minor: int = 0
+    card_top_ups_minor: int = 0
+    """Top-ups paid by bank card, which are not in the drawer."""
 
     @property
     def box_minor(self) -> int:
-        """The expected cash, excluding the opening float."""
-        return self.taken_minor - self.paid_out_minor
+        """The expected cash, excluding floats."""
+        received_minor = self.taken_minor + self.sales_minor + self.rounding_minor + self.put_in_minor
+        return received_minor - self.paid_out_minor - self.taken_out_minor
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceSales:
-    """A device's gross sales and its refunds (`back_minor`). Its trader is owed the difference."""
+    """A device's wristband sales and refunds (`back_minor`), its voucher sales, and the amount owed to its trader.
+
+    Deposits and tips cover all payment methods.
+    """
 
     name: str
     serial: int
     sold_minor: int
     back_minor: int
+    vouchers_minor: int = 0
+    deposits_charged_minor: int = 0
+    deposits_returned_minor: int = 0
+    tips_minor: int = 0
 
     @property
     def owed_minor(self) -> int:
-        return self.sold_minor - self.back_minor
+        return amount_owed(self.sold_minor, self.back_minor, self.vouchers_minor)
+
+
+def amount_owed(sold_minor: int, refunded_minor: int, vouchers_minor: int) -> int:
+    """Return the amount that the venue owes a trader, who has already collected cash and card payments."""
+    return sold_minor - refunded_minor + vouchers_minor
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,9 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from gateway.settlement.audit import REBUILD_NEEDED
+from gateway.settlement.drawers import drawer_lines
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import LISTED_MAX, suspect_device_warning
 from gateway.settlement.results import LedgerTotals, MissingTaps, PostedReimbursement, ReusedVoucher
+from gateway.settlement.takings import TakingsReport
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.shell.service.status_text import format_duration
@@ -26,9 +28,9 @@ def format_ledger(ledger: VenueLedger, now_ms: int) -> Iterator[str]:
     if not ledger.is_up_to_date:
         yield f"Note: {REBUILD_NEEDED}. These figures are from the earlier version:"
     yield from _totals_lines(ledger.totals())
-    config = ledger.document()
-    yield from _sales_lines(ledger, config)
-    yield from _cash_lines(ledger, config)
+    config, takings = ledger.document(), ledger.takings()
+    yield from _sales_lines(takings, config)
+    yield from _cash_lines(takings, config)
     yield from _balance_lines(ledger, config)
     yield from _open_bar_lines(ledger.open_bars(), now_ms)
     if config is not None:
@@ -70,14 +72,26 @@ def _money_formatter(config: VenueConfig | None) -> Callable[[int], str]:
     return str if config is None else config.currency.format
 
 
-def _sales_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
+def _sales_lines(takings: TakingsReport, config: VenueConfig | None) -> Iterator[str]:
     money = _money_formatter(config)
-    devices = ledger.sold_by_device()
+    devices = takings.sold_by_device()
     if devices:
-        yield "what each bar sold, and is to be paid for:"
+        yield "what each bar sold for wristbands and vouchers, and is to be paid for:"
     for sales in devices:
-        detail = f" ({money(sales.sold_minor)} sold, {money(sales.back_minor)} given back)" if sales.back_minor else ""
+        parts = _nonzero(money, (sales.back_minor, "given back"), (sales.vouchers_minor, "in vouchers"))
+        detail = f" ({money(sales.sold_minor)} sold, {parts})" if parts else ""
         yield f"  {sales.name}: {money(sales.owed_minor)}{detail}"
+        if extras := _nonzero(
+            money,
+            (sales.deposits_charged_minor, "deposits charged"),
+            (sales.deposits_returned_minor, "deposits returned"),
+            (sales.tips_minor, "tips"),
+        ):
+            yield f"    by all payment methods: {extras}"
+
+
+def _nonzero(money: Callable[[int], str], *amounts: tuple[int, str]) -> str:
+    return ", ".join(f"{money(amount_minor)} {label}" for amount_minor, label in amounts if amount_minor)
 
 
 def _balance_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
@@ -87,15 +101,11 @@ def _balance_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[
         yield f"most is left on these wristbands ('tapmesh settlement takings' lists all): {listing}"
 
 
-def _cash_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
-    money = _money_formatter(config)
-    tills = ledger.cash_by_till()
-    if tills:
+def _cash_lines(takings: TakingsReport, config: VenueConfig | None) -> Iterator[str]:
+    if lines := list(drawer_lines(takings, _money_formatter(config))):
         unit = "" if config is not None else ", in minor units"
         yield f"cash that should be in each box, beside the change that it began with{unit}:"
-    for till in tills:
-        taken, paid_out = money(till.taken_minor), money(till.paid_out_minor)
-        yield f"  {till.name}: {money(till.box_minor)} ({taken} taken, {paid_out} paid out)"
+        yield from lines
 
 
 def _open_bar_lines(bars: list[OpenBar], now_ms: int) -> Iterator[str]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from gateway.settlement.stock import ProductStock
-from gateway.settlement.takings_report import escape_formula
+from mesh.core.text import escape_formula
 from mesh.shell.service.status_text import truncate
 
 _NAME_CHARS: Final = 24

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from gateway.settlement import closing, results
 from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.drawers import register_drawers
 from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.missing_taps import find_missing_taps
@@ -15,7 +17,9 @@ from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.posted_amounts import WristbandHistory
 from gateway.settlement.rebuild import current_rules_row, replay_entries
 from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow, RulesRow
+from gateway.settlement.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest
+from gateway.settlement.takings import TakingsReport, compute_takings
 from gateway.settlement.usage import heads_that_fit
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
 from mesh.core.acknowledgement_batch import AcknowledgedHead
@@ -28,7 +32,9 @@ from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.config.document import VenueConfig
+from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.register.sales import product_names
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 
@@ -344,11 +350,31 @@ class VenueLedger:
         """Return the certificate of the device that writes the log with this number."""
         return next(stored.certificate for stored in self._logs.by_id.values() if stored.number == log)
 
+    def shifts(self) -> Iterator[RegisterShift]:
+        """Yield the totals and postings of every register's shifts, by register name and then oldest first."""
+        return SalesJournalReader(self._rows, self._logs, self._accounts, is_current=self.is_up_to_date).shifts()
+
+    def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0) -> TakingsReport:
+        """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
+        return compute_takings(self.shifts(), hour_of, product_names(self._logs.catalogue.known()))
+
     def cash_by_till(self) -> list[results.TillCash]:
-        return closing.cash_by_till(self._rows, self._logs)
+        return [totals for totals, _ in register_drawers(self.takings())]
 
     def sold_by_device(self) -> list[results.DeviceSales]:
-        return closing.sold_by_device(self._rows, self._logs)
+        return self.takings().sold_by_device()
+
+    def cashier_names(self) -> dict[int, str]:
+        """Return the names of current and former cashiers by number."""
+        return cashier_names(self._logs.read_staff_lists().known())
+
+    def wristband_balances(self) -> dict[bytes, int]:
+        """Return the balances that are not zero. One can be negative if a top-up's entry is missing."""
+        if not self.is_up_to_date:
+            balances = ((history.card, history.books.account.balance_minor) for history in self.cards())
+            return {wristband: balance for wristband, balance in balances if balance}
+        overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
+        return dict(self._rows.creditors(sys.maxsize)) | overdrawn
 
     def left_on_wristbands(self, limit: int) -> list[tuple[bytes, int]]:
         """Return (wristband id, balance) for the `limit` largest balances."""

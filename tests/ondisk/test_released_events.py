@@ -33,6 +33,10 @@ def assert_includes(current, recorded, path):
 
 def test_reports_are_those_of_the_released_version(event):
     for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
+        if command == "settlement show" and (event.directory / "vouchers.csv").exists():
+            # 68aeeda left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
+            recorded[0]["sold"][0]["owed_minor"] += 600
+            recorded[0]["cash"][0]["box_minor"] += 1480
         assert_includes(event.report(command, device), recorded, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
 

@@ -11,12 +11,18 @@ import pytest
 
 from gateway.settlement.audit import audit
 from gateway.settlement.ledger import Account
-from gateway.settlement.products import cashier_names
 from gateway.settlement.report import ledger_report
 from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.takings import TakingsReport, compute_takings, sum_takings
-from gateway.settlement.takings_report import payment_lines, product_lines, product_rows, takings_rows, wristband_rows
+from gateway.settlement.takings import TakingsReport, sum_takings
+from gateway.settlement.takings_report import (
+    cashier_lines,
+    payment_lines,
+    product_lines,
+    product_rows,
+    takings_rows,
+    wristband_rows,
+)
 from gateway.settlement_api import OfferedBatch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
@@ -235,7 +241,7 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
         "left_minor": 900,
     }
 
-    hours = compute_takings(night.ledger, lambda time_ms: time_ms - time_ms % 3_600_000)
+    hours = night.ledger.takings(lambda time_ms: time_ms - time_ms % 3_600_000)
     totals = {device.name: (item.sales, item.owed_minor, item.topped_up_minor) for device, item in hours.by_device()}
     assert totals == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
     assert len({began_ms for _, began_ms in hours.hours}) == 2
@@ -246,10 +252,9 @@ def test_takings_go_into_a_spreadsheet_as_text_and_amounts():
     bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
     report = TakingsReport({bar.serial: bar})
     report.hours[bar.serial, 0].sold_minor = 650
-    report.left_minor[bytes(8)] = 1350
     euros, table = Currency("EUR", 2), [*takings_rows(report, Currency("EUR", 2), str)]
-    assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 3]
-    assert [*wristband_rows(report, euros)][1] == (wristband_number(bytes(8)), "13.50")
+    assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 8]
+    assert [*wristband_rows({bytes(8): 1350}, euros)][1] == (wristband_number(bytes(8)), "13.50")
 
 
 def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night):
@@ -275,7 +280,7 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night):
     bar.append(Kind.SALE, plan_refund(checkout, void.tap_id).with_payment(refund).sale_body(99))
     band.sell(bar, 200)  # an amount that was typed
     night.settle()
-    sold = compute_takings(night.ledger, lambda time_ms: 0).products
+    sold = night.ledger.takings().products
     assert {name: (item.quantity, item.gross_minor) for name, item in sold.by_name.items()} == {
         "Beer": (3, 1050),
         "Fries": (0, 0),
@@ -304,11 +309,11 @@ def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night):
         order = Order(b"", cashier, 0, 0, (open_amount_line(sum(tender.amount_minor for tender in tenders)),))
         bar.append(Kind.SALE, SaleBody(number, bytes([number]) * 16, order, tuple(tenders)).encode())
     night.settle()
-    report = compute_takings(night.ledger, lambda time_ms: 0)
+    report = night.ledger.takings()
     totals = sum_takings(report.hours.values())
     assert (totals.owed_minor, totals.sales) == (300, 2), "the bar has the rest already"
-    names = cashier_names(night.ledger)
-    output = [*payment_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
+    euro = Currency("EUR", 2)
+    output = [*payment_lines(report, euro), *cashier_lines(report, euro, night.ledger.cashier_names())]
     assert [line.split()[-3:] for line in output[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
     assert [(line.split()[0], line.split()[-1]) for line in output[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
 
@@ -334,7 +339,7 @@ def test_reused_voucher_is_reported_unless_refunded(night):
     assert "EUR 6.50 at Bar 1, receipt 1" in named and "EUR 10.00 at Bar 2, receipt 2" in named
     [output] = ledger_report(night.ledger)["vouchers_used_twice"]
     assert sorted(sale["amount_minor"] for sale in output["sales"]) == [650, 1000]
-    report = compute_takings(night.ledger, lambda time_ms: 0)
+    report = night.ledger.takings()
     assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500
 
 
@@ -346,13 +351,14 @@ def test_every_payment_method_appears_in_the_takings(night, method):
     tender = Tender(method, 450, band.sell(bar, 450).tap_id if is_tap else b"")
     bar.append(Kind.SALE, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(450),)), (tender,)).encode())
     night.settle()
-    report = compute_takings(night.ledger, lambda time_ms: 0)
+    report = night.ledger.takings()
     header, *rows = takings_rows(report, euro, str)
     (row,) = [row for row in rows if row[0] == "Bar 1"]
     columns = [heading for heading, cell in zip(header, row, strict=True) if cell == "4.50"]
-    assert columns == (["sold", "to be paid"] if is_tap else [method.name.lower()])
+    owed = {PaymentMethod.WRISTBAND: ["sold", "to be paid"], PaymentMethod.VOUCHER: ["to be paid", "voucher"]}
+    assert columns == owed.get(method, [method.name.lower()])
     assert header[8:11] == ("cash", "card", "voucher") and ("given" in header) == (method is PaymentMethod.GIVEN)
     assert sum(total.gross_minor for total in report.products.by_name.values()) == 450
     if not is_tap:
-        headings, amounts, *_ = payment_lines(report, euro, str)
+        headings, amounts, *_ = payment_lines(report, euro)
         assert (method.name.lower(), "4.50") in zip(headings.split()[::-1], amounts.split()[::-1], strict=False)
