@@ -18,8 +18,8 @@ from gateway.settlement.logs import LedgerLog, LedgerLogs
 from gateway.settlement.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
 
-POSTING_RULES_VERSION: Final = 3
-"""Increase this whenever a stored entry would be posted differently."""
+POSTING_RULES_VERSION: Final = 4
+"""Increase this whenever a stored entry would be posted differently, or would move other stock."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
 

@@ -62,7 +62,7 @@ class ProductStock:
 
     @property
     def sold(self) -> int:
-        """The quantity sold at the bar."""
+        """The quantity sold at the bar, less returned deposit items."""
         return sum(quantity for buyer, quantity in self.line if isinstance(buyer, int))
 
     @property

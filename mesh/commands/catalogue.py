@@ -17,7 +17,7 @@ from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.lists import known_prices, record_prices
+from mesh.shell.office.lists import known_prices, record_prices, stranded_stock_warnings
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.prices import TaxRules, read_prices
 from mesh.views.config.automerge_document import FiscalCountry
@@ -49,6 +49,7 @@ def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
         data = read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
         published = trio.run(record_prices, venue, read_prices(data, current.currency, _fiscal_rules(current.fiscal)))
         echo(_summarise_changes(current.lists, published))
+        echo_lines(trio.run(stranded_stock_warnings, venue, current.lists, published))
         highest = {"the highest price": max((product.price_minor for product in published.products), default=0)}
         echo_lines(chip_amount_lines(read_config(venue), highest))
         if_unreached = "No bar was reached, so none has the new prices yet"

@@ -8,7 +8,8 @@ Vouchers need no entry, because registers verify their numbers with a shared key
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -28,6 +29,7 @@ from mesh.spreadsheets.prices import PriceRow
 from mesh.spreadsheets.staff import StaffRow
 from mesh.views.config.automerge_document import FiscalCountry
 from mesh.views.lists.catalogue import product_name
+from mesh.views.lists.numbering import stable_numbers
 from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
 
 _PIN_MIN: Final = 1000
@@ -75,7 +77,7 @@ async def record_prices(venue: Path, rows: Sequence[PriceRow]) -> Catalogue:
     """Publish a price list and return it. Idempotent."""
     async with open_manager(venue) as device:
         before = device.views.catalogue.rivals()
-        products = assign_numbers(rows, before)
+        products = assign_numbers(rows, device.views.catalogue.known())
         if len(before) == 1 and before[0].products == products:
             return before[0]
         body = Catalogue(products, tuple(catalogue.digest for catalogue in before)).encode()
@@ -84,19 +86,10 @@ async def record_prices(venue: Path, rows: Sequence[PriceRow]) -> Catalogue:
 
 
 def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
-    """Turn rows into numbered products. A product that is in one of the lists `before` keeps its number."""
-    numbers = {
-        product.name.casefold(): product.number for catalogue in reversed(before) for product in catalogue.products
-    }
-    taken = {product.number for catalogue in before for product in catalogue.products}
-    assigned, last_number = dict[str, int](), max(taken, default=0)
-    for row in rows:
-        name = row.name.casefold()
-        number = numbers.get(name, 0)
-        if number == 0 or number in assigned.values():
-            number = last_number = last_number + 1
-        assigned[name] = number
-    return tuple(_product(row, assigned) for row in rows)
+    """Turn rows into numbered products. `before` has every earlier list, newest first."""
+    published = ((product.number, product.name) for catalogue in before for product in catalogue.products)
+    numbers = stable_numbers((row.name for row in rows), published)
+    return tuple(_product(row, numbers) for row in rows)
 
 
 def _product(row: PriceRow, numbers: Mapping[str, int]) -> Product:
@@ -118,41 +111,39 @@ async def known_staff(venue: Path) -> StaffList | None:
 async def record_staff(venue: Path, people: Sequence[StaffRow]) -> tuple[StaffList, dict[str, str]]:
     """Publish a staff list, and return it with the supplied and generated PINs by name.
 
-    Existing cashiers keep their numbers, and their PINs unless the list has new ones.
+    Cashiers keep their PINs unless the list has new ones. One who returns gets the old number and a new PIN.
     """
     async with open_manager(venue) as device:
         current_lists = device.views.staff.rivals()
         before = current_lists[0] if current_lists else StaffList(secrets.token_bytes(SALT_BYTES), ())
-        known = {cashier.name.casefold(): cashier for cashier in before.cashiers}
-        pins = _pins(people, known, before.salt)
-        last_number = max((cashier.number for cashier in before.cashiers), default=0)
-        cashiers = []
-        for person in people:
-            old = known.get(person.name.casefold())
-            last_number += old is None
-            hashed = hash_pin(pins[person.name], before.salt) if person.name in pins else b""
-            number = last_number if old is None else old.number
-            cashiers.append(Cashier(number, person.name, hashed or (b"" if old is None else old.hash)))
-        if len(current_lists) == 1 and before.cashiers == tuple(cashiers):
+        published = ((one.number, one.name) for staff in device.views.staff.known() for one in staff.cashiers)
+        numbers = stable_numbers((person.name for person in people), published)
+        hashes, pins = _assign_pins(people, before)
+        cashiers = tuple(Cashier(numbers[one.name.casefold()], one.name, hashes[one.name]) for one in people)
+        if len(current_lists) == 1 and before.cashiers == cashiers:
             return before, {}
-        body = StaffList(before.salt, tuple(cashiers), tuple(staff.digest for staff in current_lists)).encode()
+        body = StaffList(before.salt, cashiers, tuple(staff.digest for staff in current_lists)).encode()
         await _publish(device, Kind.STAFF, body, _STAFF_TOO_LARGE)
     return decode_staff(body), pins
 
 
-def _pins(people: Sequence[StaffRow], known: Mapping[str, Cashier], salt: bytes) -> dict[str, str]:
-    """Return the supplied PINs, plus a unique random PIN for each new cashier who has none."""
+def _assign_pins(people: Sequence[StaffRow], before: StaffList) -> tuple[dict[str, bytes], dict[str, str]]:
+    """Return everyone's PIN hash, and the supplied and generated PINs, by name. Raise if two people would share one."""
+    retained = {cashier.name.casefold(): cashier.hash for cashier in before.cashiers}
     pins = {person.name: person.pin for person in people if person.pin}
-    existing_hashes = {known[person.name.casefold()].hash for person in people if person.name.casefold() in known}
+    owners = dict[bytes, str]()
     for person in people:
-        if person.name in pins or person.name.casefold() in known:
-            continue
-        while True:
-            pin = str(_PIN_MIN + secrets.randbelow(_PINS))
-            if pin not in pins.values() and hash_pin(pin, salt) not in existing_hashes:
-                break
-        pins[person.name] = pin
-    return pins
+        hashed = hash_pin(person.pin, before.salt) if person.pin else retained.get(person.name.casefold())
+        if hashed is not None and owners.setdefault(hashed, person.name) != person.name:
+            raise ListRejected(
+                f"{owners[hashed]} and {person.name} would have the same PIN, because an empty cell keeps the current "
+                "one. Nothing was published: give one of them another PIN and try again"
+            )
+    for person in people:
+        while person.name not in owners.values():
+            pins[person.name] = str(_PIN_MIN + secrets.randbelow(_PINS))
+            owners.setdefault(hash_pin(pins[person.name], before.salt), person.name)
+    return {name: hashed for hashed, name in owners.items()}, pins
 
 
 # -- Stock -------------------------------------------------------------------------------------------------------------
@@ -182,6 +173,23 @@ async def known_stock(venue: Path) -> KnownStock:
             for (bar, product), number in views.stock.delivered().items()
         }
         return KnownStock(products, tuple(bars), delivered)
+
+
+async def stranded_stock_warnings(venue: Path, before: Iterable[Catalogue], after: Catalogue) -> list[str]:
+    """Return a warning for each delivered product that `after` has dropped or renamed since the lists `before`."""
+    names = {product.number: product.name for catalogue in before for product in catalogue.products}
+    deliveries = defaultdict[int, list[str]](list)
+    async with open_manager(venue) as device:
+        bars = device.views.stock.bar_names(())
+        for (bar, product), quantity in device.views.stock.delivered().items():
+            if quantity and product in names and after.product(product) is None:
+                deliveries[product].append(f"{quantity} to {bars[bar]}")
+    return [
+        f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)}). "
+        "Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed it, "
+        "publish the old name again, or record what is left under the new name with 'tapmesh stock deliver'."
+        for product, places in deliveries.items()
+    ]
 
 
 async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int], *, again: bool) -> bool:

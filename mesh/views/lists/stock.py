@@ -6,19 +6,20 @@ is allocated in this order, and any demand beyond the delivered quantity is over
 1. the bar's receipts, by number, because those goods were actually handed over;
 2. the online shop's orders, as they were accepted, because those have not been collected yet.
 
-A refund reduces the quantity of its original sale, and has no effect until that sale has arrived.
+A refund reduces the quantity of its original sale, and has no effect until that sale has arrived. Deposit
+items leave the stock when they are handed out, and join that of the bar to which they are returned.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
-from mesh.entries.sale import LineKind, SaleBody
+from mesh.entries.sale import SaleBody
 from mesh.entries.stock import Delivery, StockKey, decode_delivery
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
@@ -65,7 +66,7 @@ class StockView:
 
 
 class StockMovement(NamedTuple):
-    """The quantity of one product that a receipt removed from a bar's stock; negative for a refund."""
+    """The quantity of one product that a receipt removed from a bar's stock; negative if it came back."""
 
     bar: str
     """The case-folded device name."""
@@ -79,39 +80,42 @@ class StockMovement(NamedTuple):
 
 
 def stock_movements(bar: str, sale: SaleBody) -> list[StockMovement]:
-    """Return a sale's movements at the device named `bar`. Deposits and manually entered amounts have no stock."""
-    goods = Counter[int]()
+    """Return a sale's movements at the device named `bar`. Tips and manually entered amounts have no stock."""
+    quantities = Counter[int]()
     for line in sale.order.lines:
-        if line.kind is LineKind.GOODS and line.product:
-            goods[line.product] += line.quantity
+        if line.product:
+            quantities[line.product] += line.quantity
     bar = folded_name(bar)
     return [
         StockMovement(bar, product, sale.nonce, sale.number, quantity, sale.about)
-        for product, quantity in goods.items()
+        for product, quantity in quantities.items()
     ]
 
 
 def kept_by_receipt(taken: Iterable[StockMovement]) -> list[tuple[int, int]]:
-    """Return (receipt number, quantity after refunds) for one product at one bar, in receipt order."""
+    """Return (receipt number, quantity after refunds) for one product at one bar, in receipt order.
+
+    The quantity is negative for a receipt that took back more deposit items than it handed out.
+    """
     kept, receipts = defaultdict[bytes, int](int), dict[bytes, int]()
     for movement in taken:
         kept[movement.about or movement.nonce] += movement.quantity
         if not movement.about:
             receipts[movement.nonce] = movement.receipt
-    in_order = sorted((receipts[sale], sale) for sale, quantity in kept.items() if quantity > 0 and sale in receipts)
+    in_order = sorted((receipts[sale], sale) for sale, quantity in kept.items() if quantity and sale in receipts)
     return [(receipt, kept[sale]) for receipt, sale in in_order]
 
 
-def shortfalls(delivered: int, quantities: Iterable[int]) -> list[int]:
-    """Allocate the delivered stock to the quantities in order, and return the shortfall of each.
+def shortfalls(delivered: int, quantities: Sequence[int]) -> list[int]:
+    """Allocate the stock to the quantities in order, and return the shortfall of each. Returns count as deliveries.
 
-    >>> shortfalls(4, [2, 1, 3])
-    [0, 0, 2]
+    >>> shortfalls(4, [2, 1, 3, -1])
+    [0, 0, 1, 0]
     """
-    missing, available = [], delivered
+    missing, available = [], delivered - sum(quantity for quantity in quantities if quantity < 0)
     for quantity in quantities:
         missing.append(max(0, quantity - available))
-        available = max(0, available - quantity)
+        available = max(0, available - max(0, quantity))
     return missing
 
 

@@ -10,8 +10,11 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Role
 from mesh.entries.staff import decode_staff
 from mesh.errors import PeerError
-from mesh.shell.office.lists import record_staff
+from mesh.shell.office.authority import open_manager
+from mesh.shell.office.lists import ListRejected, record_staff
 from mesh.spreadsheets.staff import BadStaffList, read_staff
+from mesh.views.lists.numbering import stable_numbers
+from mesh.views.lists.staff import cashier_names
 from tests.factory import Venue
 from tests.office import write_office
 
@@ -64,3 +67,27 @@ def test_import_errors_give_line_numbers(text: str, message: str) -> None:
 def test_list_that_breaks_a_rule_is_invalid(body: list[object]) -> None:
     with pytest.raises(PeerError):
         decode_staff(encode(body))  # type: ignore[arg-type]
+
+
+async def test_former_cashier_keeps_name_and_number(tmp_path: Path) -> None:
+    write_office(Venue(), tmp_path)
+    await record(tmp_path, "name\nanna\nben\n")
+    await record(tmp_path, "name\nanna\nBen\n")
+    await record(tmp_path, "name\nAnna\n")
+    assert (await record(tmp_path, "name\nAnna\nCleo\n"))[0] == {"Anna": 1, "Cleo": 3}
+    async with open_manager(tmp_path) as office:
+        assert cashier_names(office.views.staff.known()) == {1: "Anna", 2: "Ben", 3: "Cleo"}
+    numbers, pins = await record(tmp_path, "name\nBen\nCleo\n")
+    assert (numbers, [*pins]) == ({"Ben": 2, "Cleo": 3}, ["Ben"])
+
+
+async def test_supplied_pin_cannot_duplicate_a_retained_one(tmp_path: Path) -> None:
+    write_office(Venue(), tmp_path)
+    await record(tmp_path, "name,pin\nAnna,4711\nBen,4712\n")
+    with pytest.RaisesGroup(pytest.RaisesExc(ListRejected, match="Ben and Anna would have the same PIN")):
+        await record(tmp_path, "name,pin\nBen,4711\nAnna,\n")
+    assert (await record(tmp_path, "name,pin\nAnna,4712\nBen,4711\n"))[1] == {"Anna": "4712", "Ben": "4711"}
+
+
+def test_number_that_was_given_out_twice_belongs_to_its_newest_owner() -> None:
+    assert stable_numbers(["Ben", "Cleo"], [(2, "Cleo"), (1, "Anna"), (2, "Ben")]) == {"ben": 3, "cleo": 2}

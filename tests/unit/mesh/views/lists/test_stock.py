@@ -19,15 +19,22 @@ from gateway.settlement.stock_report import stock_lines, stock_report, stock_row
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.codec import encode
+from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.catalogue import Catalogue
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.table import validation_error
 from mesh.errors import PeerError
+from mesh.shell.office.lists import record_delivery, record_prices, stranded_stock_warnings
+from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import BadStock, read_stock
 from mesh.views.device_views import DeviceViews
+from mesh.views.lists.stock import stock_levels_at
 from tests.factory import LogWriter, Venue
 from tests.memory_rows import MemoryRows
+from tests.office import write_office
 from tests.stocked import Office, Register, offered
 
 VENUE = Venue()
@@ -173,6 +180,42 @@ def test_missing_earlier_receipts_are_reported_and_sort_first_on_arrival(ledger:
     ledger.accept(offered(bar.logs[:1]))
     assert ledger.bars_behind() == []
     assert [shelf.oversold for shelf in ledger.stock()] == [[(2, 1)]]
+
+
+def test_deposit_items_leave_the_stock_and_come_back(ledger: SqliteLedger) -> None:
+    bar = stocked(ledger, beers=5)
+
+    def sell(*lines: tuple[LineKind, int], about: bytes = b"") -> tuple[int, int]:
+        number = len(bar.sales) + 1
+        order = Order(
+            b"", 0, 0, 0, tuple(OrderLine(kind, 1, quantity, 0, 0, 0, None, 0, None) for kind, quantity in lines)
+        )
+        bar.sales.append(SaleBody(number, bytes([number]) * 16, order, (), about))
+        bar.logs[0].append(Kind.SALE, bar.sales[-1].encode())
+        ledger.accept(offered(bar.logs))
+        (shelf,), level = ledger.stock(), stock_levels_at("Bar A", {("bar a", 1): 5}, bar.sales)[1]
+        assert (shelf.left, sum(shelf.lacked)) == (level.left, level.oversold), "the office and the keys agree"
+        return level.left, level.oversold
+
+    assert sell((LineKind.CUP_OUT, 4), (LineKind.CUP_BACK, -1)) == (2, 0)
+    assert sell((LineKind.CUP_OUT, 3)) == (0, 1)
+    assert sell((LineKind.CUP_BACK, -8)) == (7, 0), "guests also bring cups from other bars"
+    assert sell((LineKind.CUP_BACK, 2), about=bar.sales[-1].nonce) == (5, 0)
+    assert ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 4)).still == 1
+
+
+async def test_renamed_product_warns_and_regains_its_stock_with_its_name(tmp_path: Path) -> None:
+    write_office(Venue(), tmp_path)
+
+    async def publish(*names: str) -> Catalogue:
+        text = "product,price\n" + "".join(f"{name},4\n" for name in names)
+        return await record_prices(tmp_path, read_prices(text.encode(), Currency("EUR", 2)))
+
+    first = await publish("Fries", "Wine", "Beer")
+    await record_delivery(tmp_path, {("Bar A", 3): 10, ("Bar B", 3): 5, ("Bar A", 1): 7}, again=False)
+    (warning,) = await stranded_stock_warnings(tmp_path, [first], await publish("Fries"))
+    assert "Beer is no longer on the price list, but has stock (delivered: 10 to Bar A, 5 to Bar B)" in warning
+    assert [product.number for product in (await publish("Beer 50 cl", "Beer")).products] == [4, 3]
 
 
 def test_shop_orders_are_idempotent(ledger: SqliteLedger) -> None:
