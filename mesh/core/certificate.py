@@ -40,6 +40,9 @@ BINDING_OID: Final = x509.ObjectIdentifier("2.25.1356591464430938802625952861852
 """UUID 660f0051-08a3-4808-9ebf-7d2bb72ce724 as an object identifier (ITU-T X.667)."""
 TEST_EVENT_OID: Final = x509.ObjectIdentifier("2.25.267814837106746939892072709771405268620")
 """UUID c97b42ed-4e6c-427d-aeb1-d3f82f9f968c. A root with this extension is that of a test event."""
+RECEIPT_SERIES_OID: Final = x509.ObjectIdentifier("2.25.284555917333078169190488224192876158742")
+"""UUID d61379e8-88ac-4e1f-84d8-226d5cfa9f16. The certificate of a replacement register has this extension."""
+RECEIPT_SERIES_BYTES: Final = 4
 BINDING_VERSION: Final = 1
 _PARSED_MAX: Final = 512
 """Size of the cache of validated certificates; more than a venue has devices."""
@@ -128,6 +131,12 @@ class DeviceCertificate:
     roles: frozenset[Role]
     link_key: bytes
     log_key: bytes
+    receipt_series: int = 1
+    """1 for the first register with this name, 2 for its replacement, and so on."""
+
+    def receipt_id(self, number: int) -> str:
+        """Return the identifier of this register's receipt `number`: "412", or "2-412" in a later series."""
+        return str(number) if self.receipt_series == 1 else f"{self.receipt_series}-{number}"
 
     @property
     def node(self) -> str:
@@ -197,7 +206,7 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
     log_key, roles = decode_binding(_binding(extensions))
     if log_key == link_key:
         raise BadBinding("link key and log key are the same key; a device has two")
-    return DeviceCertificate(der, serial, _device_name(subject), roles, link_key, log_key)
+    return DeviceCertificate(der, serial, _device_name(subject), roles, link_key, log_key, _receipt_series(extensions))
 
 
 def encode_binding(log_key: bytes, roles: frozenset[Role]) -> bytes:
@@ -271,6 +280,14 @@ def _binding(extensions: x509.Extensions) -> bytes:
     if not isinstance(value, x509.UnrecognizedExtension):
         raise BadBinding("the binding of log key and roles cannot be read")
     return value.value
+
+
+def _receipt_series(extensions: x509.Extensions) -> int:
+    """Read the series without validating it, because all versions must accept the same certificates."""
+    for extension in extensions:
+        if extension.oid == RECEIPT_SERIES_OID:
+            return max(1, int.from_bytes(extension.value.public_bytes()[:RECEIPT_SERIES_BYTES], "big"))
+    return 1
 
 
 def _device_name(subject: x509.Name) -> str:

@@ -12,6 +12,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from mesh.core.certificate import (
     BINDING_OID,
+    RECEIPT_SERIES_BYTES,
+    RECEIPT_SERIES_OID,
     TEST_EVENT_OID,
     DeviceCertificate,
     VenueRoot,
@@ -53,6 +55,7 @@ def issue_device(
     log_key: bytes,
     roles: frozenset[Role],
     serial: int,
+    receipt_series: int = 1,
 ) -> DeviceCertificate:
     """Issue a device certificate and validate it as a peer would. Raises `PeerError` if peers would reject it."""
     issuer = x509.load_der_x509_certificate(root.der).subject
@@ -63,6 +66,9 @@ def issue_device(
     builder = builder.add_extension(both_ends, critical=False)
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
     builder = builder.add_extension(authority, critical=False)
+    if receipt_series > 1:
+        series = x509.UnrecognizedExtension(RECEIPT_SERIES_OID, receipt_series.to_bytes(RECEIPT_SERIES_BYTES, "big"))
+        builder = builder.add_extension(series, critical=False)
     binding = x509.UnrecognizedExtension(BINDING_OID, encode_binding(log_key, roles))
     certificate = builder.add_extension(binding, critical=False).sign(key, None)
     return parse_device_certificate(certificate.public_bytes(Encoding.DER), root)

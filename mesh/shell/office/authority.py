@@ -37,7 +37,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_cer
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.issuance import issue_device, issue_root
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
@@ -149,7 +149,8 @@ class Authority:
             raise NoRoles("a device needs at least one role")
         self.require_up_to_date()
         with self._lock():
-            check_not_issued(request, self.issued(), self.active_devices())
+            issued = self.issued()
+            check_not_issued(request, issued, self.active_devices())
             certificate = issue_device(
                 self.key,
                 self.root,
@@ -158,6 +159,7 @@ class Authority:
                 log_key=request.log_key,
                 roles=roles,
                 serial=x509.random_serial_number(),
+                receipt_series=_next_receipt_series(request.name, issued) if roles & SELLING else 1,
             )
             write_certificate(self._issued_path(certificate), certificate.der)
         return certificate
@@ -189,6 +191,12 @@ def find_device(authority: Authority, query: str) -> list[DeviceCertificate]:
 
 def _serial_name(certificate: DeviceCertificate) -> str:
     return f"{certificate.serial:040x}"
+
+
+def _next_receipt_series(name: str, issued: list[DeviceCertificate]) -> int:
+    """Return a series that no earlier register with this name has used."""
+    earlier = [one.receipt_series for one in issued if one.roles & SELLING and same_device_name(name, one.name)]
+    return max(earlier, default=0) + 1
 
 
 def check_not_issued(

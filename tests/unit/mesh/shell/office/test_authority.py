@@ -341,6 +341,7 @@ def test_name_can_be_reused_with_new_keys(office, how):
     office.run(*_enrol_again(office, "Bar A"))
     second = load_identity(office.directory / "again").certificate
     assert (second.name, second.roles) == (first.name, first.roles)
+    assert (first.receipt_id(7), second.receipt_id(7)) == ("7", "2-7")
     assert not {first.serial, first.log_key, first.link_key} & {second.serial, second.log_key, second.link_key}
     assert "already enrolled under that name" in office.refused(
         2, *_sign(office, _request(office), office.directory / "x")
