@@ -84,10 +84,14 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
         ),
         (
             "Top-ups by a stolen till are paid out at any time, at most "
-            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. Other forged balances are paid out "
-            f"only at tills without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
+            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. A till pays out other forged "
+            f"balances only without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
             f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that puts "
             f"more than {currency.format(stolen.caps.till_top_ups_minor)} on wristbands in a period is flagged."
+        ),
+        (
+            "These caps do not cover deposits. A forged balance can pay for cups, which any register takes back for "
+            "cash, so part of the loss in sales can also leave a drawer as cash."
         ),
     ]
 
@@ -171,7 +175,7 @@ def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
 
 
 def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
-    table = _table("The most that it can turn into cash", "tills", "a payout", "in all")
+    table = _table("The most that tills pay out in cash", "tills", "a payout", "in all")
     for source in CashSource:
         amounts = _amount(currency, stolen.payout_minor(source)), _amount(currency, stolen.cash_minor(source))
         table.add_row(source.value, str(stolen.tills), *amounts)

@@ -15,6 +15,7 @@ Tills (top-up stations) also pay out forged balances in cash, at the same rate, 
 
 A stolen till's top-ups are credited to the accounts, so other tills pay them out at any time. A balance from another
 device is in no account, and is paid out only while a till cannot reach the settlement service for an online check.
+Deposits that a forged balance paid can be returned for cash at any register. They are part of `sales`, not of `cash`.
 
 The chip type determines which devices can forge records, but not the size of the loss (docs/CHIPS.md).
 """
