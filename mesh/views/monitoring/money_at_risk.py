@@ -5,7 +5,7 @@
   wristband paid is already counted by its tap. A refund adds to the total, because its record is needed just as much.
 * A drawer record (float, deposit, withdrawal, count) has to reach the ledger too, but adds nothing to the total: a
   count repeats the cash of the sales before it.
-* Aborts, sign-ins, unknown kinds and malformed bodies count as entries only.
+* Aborts, sign-ins, supplements, unknown kinds and malformed bodies count as entries only.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import SaleBody, decode_sale
+from mesh.entries.supplement import decode_supplement
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.till import TillAction, decode_till
 from mesh.errors import PeerError
@@ -80,7 +81,7 @@ class MoneyAtRisk:
 
 def sum_money_at_risk(entries: Iterable[bytes]) -> MoneyAtRisk:
     """Sum up raw entries of money logs."""
-    count, times = 0, []
+    count, times, excess = 0, [], dict[tuple[bytes, int], int]()
     taps: list[tuple[Operation, Subtotal]] = []
     payments: list[tuple[str, Subtotal]] = []
     drawer: list[tuple[str, Subtotal]] = []
@@ -94,7 +95,11 @@ def sum_money_at_risk(entries: Iterable[bytes]) -> MoneyAtRisk:
                 case Kind.SALE if paid := _payments(decode_sale(entry.body)):
                     payments += paid
                 case Kind.TILL if (till := decode_till(entry.body)).what in _DRAWER_RECORDS:
-                    drawer.append((_DRAWER_RECORDS[till.what], Subtotal(1, till.amount_minor)))
+                    amount_minor = till.amount_minor + excess.pop((entry.log_id, entry.seq), 0)
+                    drawer.append((_DRAWER_RECORDS[till.what], Subtotal(1, amount_minor)))
+                case Kind.SUPPLEMENT:
+                    excess[entry.log_id, entry.seq + 1] = decode_supplement(entry.body).excess_minor
+                    continue
                 case _:
                     continue
         except PeerError:

@@ -5,6 +5,7 @@ import pytest
 from mesh.core.kinds import Kind, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.entries.supplement import Supplement
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, Subtotal, sum_money_at_risk
 from tests.factory import LogWriter, Venue
@@ -44,6 +45,15 @@ def test_drawer_count_must_be_delivered_but_adds_nothing_to_the_total():
     money = sum_money_at_risk(entries(Kind.TILL, COUNT))
     assert (money.has_money, money.amount_minor, money.drawer) == (True, 0, (("drawer_count", Subtotal(1, 9000)),))
     assert money.oldest_ms is not None
+
+
+def test_supplement_adds_only_to_the_drawer_record_after_it():
+    log = LogWriter(BAR)
+    log.append(Kind.SUPPLEMENT, Supplement(0, excess_minor=5).encode())
+    assert not sum_money_at_risk(log.entries).has_money
+    log.append(Kind.TILL, COUNT)
+    log.append(Kind.TILL, COUNT)
+    assert sum_money_at_risk(log.entries).drawer == (("drawer_count", Subtotal(2, 18_005)),)
 
 
 def test_sign_ins_and_malformed_bodies_are_not_money():
