@@ -17,7 +17,9 @@ from click.core import ParameterSource
 
 from mesh.commands.options import DIRECTORY, FILE
 from mesh.commands.output import echo, exit_on_error
+from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
+from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX
@@ -59,6 +61,12 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
 @click.option("--name", help="Name printed on receipts; required for a new stall.")
 @click.option("--prices", type=FILE, help="Price list: a CSV file with the columns product and price.")
 @click.option("--currency", help=f"ISO 4217 currency code of a new stall [default: {_DEFAULT_CURRENCY}].")
+@click.option(
+    "--cash-rounding",
+    "rounding",
+    help="Smallest coin, to which cash payments are rounded, for example 0.05; or 'none' [default: as is usual for "
+    "the currency].",
+)
 @click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
@@ -81,6 +89,7 @@ def open_command(
     name: str | None,
     prices: Path | None,
     currency: str | None,
+    rounding: str | None,
     *,
     browser: bool,
     as_json: bool,
@@ -112,9 +121,9 @@ def open_command(
                 settings["texts"] = str(texts_file.resolve())  # Later runs may have another working directory.
         if is_stall(directory):
             require_closed(directory)
-            _reopen(directory, name, prices, currency, notify)
+            _reopen(directory, name, prices, currency, rounding, notify)
         else:
-            _create(directory, name, prices, currency or _DEFAULT_CURRENCY, notify)
+            _create(directory, name, prices, currency or _DEFAULT_CURRENCY, rounding, notify)
             explicit = set(_SAVED_OPTIONS)
         settings_text = updated_settings(directory, _as_settings({key: settings[key] for key in explicit}))
         greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
@@ -148,7 +157,9 @@ def _as_settings(settings: Mapping[str, str | int | Endpoint | None]) -> dict[st
     return {BY_PARAMETER[key].key: str(value) for key, value in settings.items() if value is not None}
 
 
-def _create(directory: Path, name: str | None, prices: Path | None, code: str, notify: _Notify) -> None:
+def _create(
+    directory: Path, name: str | None, prices: Path | None, code: str, rounding: str | None, notify: _Notify
+) -> None:
     from reader.program.stall import NoStall, make_stall  # noqa: PLC0415
 
     if name is None:
@@ -158,16 +169,25 @@ def _create(directory: Path, name: str | None, prices: Path | None, code: str, n
         )
     currency = known_currency(code)
     products = [] if prices is None else read_prices(_read_price_file(prices), currency)
-    trio.run(make_stall, directory, plain_name(name), currency, products)
+    increment = default_increment(currency) if rounding is None else parse_increment(rounding, currency)
+    trio.run(make_stall, directory, plain_name(name), currency, products, increment)
     summary = f"products: {len(products)}" if products else "without a price list you enter amounts manually"
     notify(f"{plain_name(name)} is ready in {directory}; {summary}.")
     notify(f"Its currency is {currency.code} and cannot be changed later. For a different one, close the stall now,")
     notify(f"delete {directory}, and open it again with --currency.")
+    if increment != NO_ROUNDING:
+        notify(_describe_rounding(increment, currency))
 
 
-def _reopen(directory: Path, name: str | None, prices: Path | None, currency: str | None, notify: _Notify) -> None:
-    """Check the name and currency against an existing stall, and update its prices if a list was given."""
-    from reader.program.stall import current_prices  # noqa: PLC0415
+def _describe_rounding(increment: int, currency: Currency) -> str:
+    return "Cash is not rounded." if increment == NO_ROUNDING else f"Cash is rounded to {currency.format(increment)}."
+
+
+def _reopen(
+    directory: Path, name: str | None, prices: Path | None, currency: str | None, rounding: str | None, notify: _Notify
+) -> None:
+    """Check the name and currency against an existing stall, and update the prices and rounding that were given."""
+    from reader.program.stall import change_cash_rounding, current_prices  # noqa: PLC0415
 
     stall_name = load_identity(directory).certificate.name
     if name is not None and plain_name(name) != stall_name:
@@ -180,6 +200,11 @@ def _reopen(directory: Path, name: str | None, prices: Path | None, currency: st
             f"{stall_name} sells in {stall_currency.code}, which cannot be changed; nothing was changed. For another "
             "currency make a new stall, in another directory"
         )
+    if rounding is not None:
+        stall_currency = trio.run(current_prices, directory)[0]
+        increment = parse_increment(rounding, stall_currency)
+        trio.run(change_cash_rounding, directory, increment)
+        notify(_describe_rounding(increment, stall_currency))
     if prices is not None:
         _change_prices(directory, prices, notify)
 

@@ -322,7 +322,7 @@ class Counter:
             if draft.lane is Lane.MONEY:
                 if draft.kind == Kind.SALE:
                     self.sales.append(decode_sale(draft.body))
-                else:
+                elif draft.kind != Kind.SUPPLEMENT:
                     (self.taps if draft.kind == Kind.TAP else self.aborts).append(work.intents[0][0])
                 self.log.append(draft.kind, draft.body)
                 self.fold(self.log.head_seq)

@@ -18,6 +18,7 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.vouchers import vouchers
+from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
@@ -43,6 +44,7 @@ from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFi
 from mesh.views.config.document import VenueConfig
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Name of a bar area; repeatable.")
+_ROUNDING_HELP = "Smallest coin, to which cash payments are rounded, for example 0.05; or 'none'"
 _ROLES = click.option(
     "--role",
     "roles",
@@ -83,12 +85,21 @@ venue.add_command(vouchers)
 @click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
 @_ZONES
 @click.option("--per-tap-cap", "cap", required=True, help="Maximum amount per tap, for example 50 or 49.50.")
+@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP} [default: as is usual for the currency].")
 @click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
 @click.option(
     "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
 )
 def init(
-    directory: Path, name: str, currency: str, zones: tuple[str, ...], cap: str, manager: str, *, is_test: bool
+    directory: Path,
+    name: str,
+    currency: str,
+    zones: tuple[str, ...],
+    cap: str,
+    rounding: str | None,
+    manager: str,
+    *,
+    is_test: bool,
 ) -> None:
     """Create an event in the new directory DIRECTORY.
 
@@ -98,13 +109,17 @@ def init(
     with exit_on_error():
         money, zones = known_currency(currency), _zone_names(zones)
         cap_minor = _parse_cap(money, cap)
-        fields = ConfigFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
+        increment = default_increment(money) if rounding is None else parse_increment(rounding, money)
+        fields = ConfigFields(
+            name, money.code, money.exponent, zones, cap_minor, b"", b"", cash_rounding_minor=increment
+        )
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
         config = read_config(directory)
     echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
     echo(f"At most {money.format(cap_minor)} per tap; zones: {', '.join(sorted(set(zones)))}.")
+    echo_lines(_rounding_lines(config))
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
@@ -228,6 +243,7 @@ def starter_command(venue: Path, out: Path) -> None:
 @venue.command()
 @venue_option
 @click.option("--per-tap-cap", "cap", help="Maximum amount per tap.")
+@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP}.")
 @click.option("--add-zone", "added", multiple=True, help="Add a bar area; repeatable.")
 @click.option("--remove-zone", "removed", multiple=True, help="Remove a bar area; repeatable.")
 @click.option(
@@ -247,6 +263,7 @@ def starter_command(venue: Path, out: Path) -> None:
 def edit(
     venue: Path,
     cap: str | None,
+    rounding: str | None,
     added: tuple[str, ...],
     removed: tuple[str, ...],
     fiscal: str | None,
@@ -263,11 +280,14 @@ def edit(
             trio.run(allow_small_chips, venue)
         if newest_rules:
             trio.run(upgrade_rules, venue)
-        cap_minor = None
+        cap_minor = increment = None
         # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
-        if cap is not None or fiscal is not None:
+        if cap is not None or rounding is not None or fiscal is not None:
             config = read_config(venue)
             cap_minor = None if cap is None else _parse_cap(config.currency, cap)
+            increment = None if rounding is None else parse_increment(rounding, config.currency)
+            if increment == config.cash_rounding_minor:
+                increment = None
             if fiscal == (NO_FISCAL if config.fiscal is None else config.fiscal.value):
                 fiscal = None  # Unchanged. This also avoids adding the field to venues that do not need it.
         change = ConfigEdit(
@@ -275,6 +295,7 @@ def edit(
             zones_added=_zone_names(added),
             zones_removed=_zone_names(removed),
             fiscal=fiscal,
+            cash_rounding_minor=increment,
         )
         config = trio.run(partial(edit_document, venue, change))
     _print_configuration(config)
@@ -314,9 +335,16 @@ def _zone_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(map(plain_name, names))
 
 
+def _rounding_lines(config: VenueConfig) -> list[str]:
+    if config.cash_rounding_minor == NO_ROUNDING:
+        return []
+    return [f"Cash is rounded to {config.currency.format(config.cash_rounding_minor)}"]
+
+
 def _print_configuration(config: VenueConfig) -> None:
     echo(f"{config.name}: at most {config.currency.format(config.per_tap_cap_minor)} a tap")
     echo(f"Zones: {', '.join(config.zones)}")
+    echo_lines(_rounding_lines(config))
     if config.fiscal is not None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
     if config.rules < RULES_LATEST:

@@ -17,7 +17,7 @@ from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import OPERATIONS
+from reader.orders.operations import OPERATIONS, PAYS_GUEST, Handover, operation_info
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
 
@@ -29,14 +29,18 @@ _WITHOUT_ANTENNA: Final[Mapping[events.AnyNotice, str]] = {
     TapNotice.ARMED: "{order}: take the payment, and type 'cash' or 'card', or cancel.",
     TapNotice.STILL_ARMED: "{order} still waits: take the payment, and type 'cash' or 'card', or cancel.",
 }
+_GIVE_BACK_WITHOUT_ANTENNA: Final = "{order}: give it to the guest, and type 'cash' or 'card', or cancel."
+_ROUNDED_NOTICES: Final = frozenset({TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.PAID_BEFORE_RESTART})
+"""The tap notices after which cash may change hands."""
 
 
 def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True) -> str:
     match screen:
         case Green(intent=intent, balance_minor=balance, already_paid=True):
-            return f"GREEN  PAID before, serve: {order_text(intent, currency)}; balance {currency.format(balance)}"
+            before = "PAID before, serve" if is_served(intent) else "DONE before"
+            return f"GREEN  {before}: {_tap_result(intent, currency)}; balance {currency.format(balance)}"
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
-            done = order_text(intent, currency) + _GREEN_INSTRUCTIONS.get(intent.operation, "")
+            done = _tap_result(intent, currency, _GREEN_INSTRUCTIONS.get(intent.operation, ""))
             return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
@@ -49,6 +53,19 @@ def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True)
             return f"       balance {currency.format(balance)}{statement}"
 
 
+def is_served(intent: Intent) -> bool:
+    """Return True if the guest gets goods for this tap."""
+    return operation_info(intent.operation, is_refund=intent.is_refund).handover is Handover.GOODS
+
+
+def _tap_result(intent: Intent, currency: Currency, instruction: str = "") -> str:
+    order = order_text(intent, currency)
+    if intent.cash_minor is not None:
+        verb = "hand out" if intent.operation is Operation.PAYOUT and instruction else "rounded to"
+        return f"{order}: {verb} {currency.format(intent.cash_minor)} in cash"
+    return f"{order}, paid by card" if intent.is_paid_by_card else order + instruction
+
+
 def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
     """Return the JSON event name and fields. Ids are hexadecimal, and amounts are in minor units."""
     match screen:
@@ -59,6 +76,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "balance_minor": balance,
                 "ms": round(milliseconds, 3),
                 "already": already,
+                **({"method": "card"} if intent.is_paid_by_card else {}),
             }
         case events.OrderSettled():
             return "paid", payment_text.settled_fields(screen)
@@ -107,13 +125,18 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, *, has_ante
         return payment_text.notice_text(screen, currency)
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
+    variant = operation_variant(notice, screen.operation, order, is_refund=screen.is_refund)
     if previous.unfinished is not None and previous.unfinished.tap_id == screen.tap_id:
         text, previous = _cancelled_torn_tap_text(order), PreviousOrder()
     elif not has_antenna and notice in _WITHOUT_ANTENNA:
-        text = _WITHOUT_ANTENNA[notice].format(order=order)
+        template = _GIVE_BACK_WITHOUT_ANTENNA if screen.operation in PAYS_GUEST else _WITHOUT_ANTENNA[notice]
+        variant = template.format(order=order)
+    if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
+        text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
     return sentences(
-        operation_variant(notice, screen.operation, order) or text,
+        variant or text,
         payment_text.hand_back_text(screen.order, currency) if notice is TapNotice.CANCELLED else "",
+        payment_text.cash_text(screen.cash_minor, currency) if notice in _ROUNDED_NOTICES else "",
         previous_order_text(previous, currency, is_replaced=notice is TapNotice.ARMED),
         screen.note,
     )
@@ -146,9 +169,10 @@ def order_text(order: Intent | Basket | Amber, currency: Currency) -> str:
         return _("payout of what is left")
     if order.operation is Operation.ISSUE and not order.amount_minor:
         return _("issue of a new wristband")
-    if (items := products_of(order)) and order.operation is Operation.SALE:
+    if (items := products_of(order)) and order.operation is Operation.SALE and not order.is_refund:
         return _("{items} for {amount}").format(items=items, amount=currency.format(order.amount_minor))
-    return OPERATIONS[order.operation].amount_text.format(amount=currency.format(order.amount_minor))
+    info = operation_info(order.operation, is_refund=order.is_refund)
+    return info.amount_text.format(amount=currency.format(order.amount_minor))
 
 
 def products_of(tap: Intent | Basket | Amber) -> str:
@@ -166,4 +190,5 @@ def order_fields(order: Intent | Basket | Amber) -> dict[str, Json]:
     if order.operation is None:
         return {}
     name = OPERATIONS[order.operation].name
-    return {"tap_id": order.tap_id.hex(), "operation": name, "amount_minor": order.amount_minor}
+    rounded = {} if order.cash_minor is None else {"cash_minor": order.cash_minor}
+    return {"tap_id": order.tap_id.hex(), "operation": name, "amount_minor": order.amount_minor, **rounded}

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.messages import Message, _, sentences, with_console_text
 from reader.display.panel_parts import Light, Sound
 from reader.messages import NOT_CHARGED, type_or_touch
-from reader.orders.operations import OPERATIONS, Handover
+from reader.orders.operations import PAYS_GUEST, Handover, operation_info
 from reader.tap.events import AnyNotice, TapNotice
 
 
@@ -215,11 +215,48 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("The money is yours again: a till puts it on your wristband."),
         light=Light.PLAIN,
     ),
+    TapNotice.TOP_UP_PAID: NoticeStyle(
+        _("{amount} is paid by card: hold the wristband to the reader, or cancel and refund the card.")
+    ),
+    TapNotice.TOP_UP_WAITS: NoticeStyle(
+        _(
+            "{amount} is paid by card, but is not on a wristband yet. Type 'wristband' and hold it to the reader, or "
+            "cancel and refund the card."
+        ),
+        sound=Sound.HOLD_AGAIN,
+    ),
 }
 """Notices about the payment of a whole order."""
+_PAYING_GUEST: Final[Mapping[AnyNotice, Message]] = {
+    TapNotice.STILL_TO_PAY: _("{amount} still to {pay}. {instruction}"),
+    TapNotice.FINISH_FIRST: _("A refund is not finished: {amount} still to {pay}. {instruction}"),
+    TapNotice.AT_TERMINAL: _(
+        "Refund of {amount} to the card: waiting for the card terminal. The next order waits until it answers; "
+        "'cancel' stops waiting."
+    ),
+    TapNotice.ASK_TERMINAL: _(
+        "Refund of {amount} to the card: it is not known here whether it was made. Look at the card terminal, and type "
+        "'charged' if it refunded the card, or 'not-charged'. It is not asked again."
+    ),
+    TapNotice.CARD_NOT_CHARGED: _("{amount} was not refunded to the card{reason}. Try again, or cancel."),
+    TapNotice.SOLD_BEFORE_RESTART: _("{amount} was GIVEN BACK before the restart. {instruction} Then type 'served'."),
+    TapNotice.CHARGED_AFTER_ALL: _(
+        "The card terminal says that it DID refund the last card. Do not refund it again. If the guest got the money "
+        "twice, charge it on the terminal."
+    ),
+}
+"""The staff texts that replace those of :data:`ORDER_NOTICES` when money goes to the guest."""
+_PAYING_GUEST_TITLES: Final[Mapping[AnyNotice, tuple[str, str]]] = {
+    TapNotice.CARD_NOT_CHARGED: (_("NOT REFUNDED"), _("Your card was not refunded.")),
+    TapNotice.CHARGED_AFTER_ALL: (_("CARD REFUNDED"), _("Your card was refunded.")),
+}
 
 
-def notice_style(notice: AnyNotice) -> NoticeStyle:
+def notice_style(notice: AnyNotice, operation: Operation | None = None) -> NoticeStyle:
+    if operation in PAYS_GUEST and notice in _PAYING_GUEST:
+        style = ORDER_NOTICES[notice]
+        title, attendee = _PAYING_GUEST_TITLES.get(notice, (style.title, style.attendee))
+        return replace(style, staff=_PAYING_GUEST[notice], title=title, attendee=attendee)
     if isinstance(notice, TapNotice):
         return TAP_NOTICES.get(notice) or ORDER_NOTICES[notice]
     if notice.is_question:
@@ -232,9 +269,9 @@ def notice_style(notice: AnyNotice) -> NoticeStyle:
 CONFIRM_SERVED: Final = type_or_touch("say 'served'", _("Done"))
 
 
-def operation_variant(notice: AnyNotice, operation: Operation | None, order: str) -> str:
+def operation_variant(notice: AnyNotice, operation: Operation | None, order: str, *, is_refund: bool = False) -> str:
     """Return the staff text that replaces the usual one for an operation without goods, or an empty string."""
-    handover = Handover.GOODS if operation is None else OPERATIONS[operation].handover
+    handover = Handover.GOODS if operation is None else operation_info(operation, is_refund=is_refund).handover
     match notice:
         case TapNotice.ASK_SERVED if handover is Handover.CASH:
             question = _("{order} was written, and the wristband used since. Did the cash change hands?")
@@ -244,6 +281,12 @@ def operation_variant(notice: AnyNotice, operation: Operation | None, order: str
             text = _("{order} was written before the restart: hand the cash out if that was not done, then {confirm}.")
         case TapNotice.PAID_BEFORE_RESTART if handover is not Handover.GOODS:
             text = _("{order} was DONE before the restart. It is not done again: {confirm} when you have seen this.")
+        case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.SALE:
+            text = _(
+                "{order}: the guest pays. Hold the guest's wristband to the reader, take another payment, or cancel."
+            )
+        case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.REFUND:
+            text = _("{order}: give it back in cash, by card or, at a till, onto a wristband; or cancel.")
         case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
             text = _(
                 "{order}: no answer from the venue's office. Pay nothing out: cancel, and try again when the network "

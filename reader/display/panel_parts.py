@@ -55,7 +55,7 @@ class Choice(StrEnum):
 RARE_CHOICES: Final = frozenset({Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE})
 """Occasional till commands, which screens keep out of the way of selling."""
 CHOICES_WITHOUT_ANTENNA: Final = frozenset(
-    {Choice.SALE, Choice.VOID, Choice.CANCEL, Choice.CHARGED, Choice.NOT_CHARGED, Choice.RECEIPT}
+    {Choice.SALE, Choice.VOID, Choice.CANCEL, Choice.SERVED, Choice.CHARGED, Choice.NOT_CHARGED, Choice.RECEIPT}
     | {
         choice
         for handler in HANDLERS.values()
@@ -105,6 +105,10 @@ class Panel:
     """True if the panel reports that a command was not carried out."""
     asks_for_wristband: bool = False
     """True if `attendee` makes sense only at a register with an antenna."""
+    pays_guest: bool = False
+    """True if the waiting amount goes to the guest."""
+    cash_minor: int | None = None
+    """The waiting amount in cash, if rounding changes it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,12 +17,12 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, sentences
 from mesh.replication.backlog import Backlog
-from reader.display import assistance, balance_text, payment_panels
-from reader.display.lines import notice_text, order_text, previous_order_text, products_of
+from reader.display import assistance, balance_text, payment_panels, payment_text
+from reader.display.lines import is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import CHOICES_WITHOUT_ANTENNA, Choice, Light, Panel, Sound
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.orders.operations import OPERATIONS
+from reader.orders.operations import PAYS_GUEST, operation_info
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
@@ -118,7 +118,7 @@ def steady_panel(
         case Idle():
             return _idle(state, currency, new_orders, obstacle, backlog)
         case Armed(basket=basket):
-            return _armed(phase, currency, (*payment_choices(basket.order, commands), Choice.CANCEL))
+            return _armed(phase, currency, (*payment_choices(basket, commands), Choice.CANCEL))
         case Unfinished(intent=intent):
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
             attendee = _("Please hold the same wristband to the reader again. You pay once.")
@@ -134,7 +134,8 @@ def steady_panel(
 def without_wristbands(panel: Panel) -> Panel:
     """Adapt a steady panel to a register that has no antenna."""
     if panel.asks_for_wristband:
-        panel = replace(panel, attendee=_("Please pay.") if panel.amount else "", asks_for_wristband=False)
+        attendee = _("You get this much back.") if panel.pays_guest else _("Please pay.")
+        panel = replace(panel, attendee=attendee if panel.amount else "", asks_for_wristband=False)
     return replace(panel, choices=tuple(choice for choice in panel.choices if choice in CHOICES_WITHOUT_ANTENNA))
 
 
@@ -169,19 +170,23 @@ def _idle(
 
 
 def _armed(phase: Armed, currency: Currency, choices: tuple[str, ...]) -> Panel:
-    basket = phase.basket
-    title, amount = OPERATIONS[basket.operation].waiting_title, _amount(basket.amount_minor, currency)
-    if basket.refund_method is not None:
-        staff = HANDLERS[basket.refund_method].refund_instruction
-        return Panel(Light.PLAIN, title, amount, _("You get this much back."), staff, choices)
-    if basket.card:
+    basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
+    title = operation_info(basket.operation, is_refund=basket.is_refund).waiting_title
+    attendee = _("Hold your wristband to the reader.")
+    if basket.refund_method is not None and pays_guest:
+        attendee, staff = _("You get this much back."), HANDLERS[basket.refund_method].refund_instruction
+    elif basket.refund_method is not None:
+        attendee, staff = _("Please pay this much back."), _("Take it from the guest.")
+    elif basket.card:
         title = _("TO CORRECT") if basket.operation is Operation.REISSUE else title
         staff = _ONLY_ON.get(basket.operation, _("On the wristband that was held before, and on no other."))
     else:
         previous = previous_order_text(phase.previous, currency, is_replaced=True)
         staff = sentences(basket.note or products_of(basket), previous)
-    attendee = _("Hold your wristband to the reader.")
-    return Panel(Light.PLAIN, title, amount, attendee, staff, choices, asks_for_wristband=True)
+    staff = payment_panels.with_cash_text(staff, basket, currency)
+    panel = Panel(Light.PLAIN, title, _amount(basket.amount_minor, currency), attendee, staff, choices)
+    by_tap = basket.refund_method is None
+    return replace(panel, asks_for_wristband=by_tap, pays_guest=pays_guest, cash_minor=basket.cash_minor)
 
 
 def _confirm_served(intent: Intent, currency: Currency) -> Panel:
@@ -194,40 +199,54 @@ def _confirm_served(intent: Intent, currency: Currency) -> Panel:
 
 def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str, ...]) -> Panel:
     order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
-    if variant := operation_variant(TapNotice.PAID_BEFORE_RESTART, intent.operation, order):
-        return Panel(Light.AMBER, _("DONE BEFORE"), amount, _("This is done."), capitalise(variant), choices)
+    if variant := operation_variant(TapNotice.PAID_BEFORE_RESTART, intent.operation, order, is_refund=intent.is_refund):
+        staff = sentences(capitalise(variant), payment_text.cash_text(intent.cash_minor, currency))
+        return Panel(Light.AMBER, _("DONE BEFORE"), amount, _("This is done."), staff, choices)
     text = _("The {order} was paid before the restart: serve it, then {confirm}. It is not charged again.")
     staff = capitalise(text.format(order=order, confirm=CONFIRM_SERVED))
     return Panel(Light.AMBER, _("PAID: SERVE"), amount, _("This is paid."), staff, choices)
 
 
 def _green(screen: Green, currency: Currency) -> Panel:
-    intent, operation = screen.intent, OPERATIONS[screen.intent.operation]
-    title, staff = operation.done_title, operation.instruction
-    if screen.already_paid:
+    intent = screen.intent
+    operation = operation_info(intent.operation, is_refund=intent.is_refund)
+    title, staff, amount = operation.done_title, operation.instruction, intent.amount_minor
+    if screen.already_paid and is_served(intent):
         title = _("PAID BEFORE")
         staff = _("Paid before the interruption, not charged again. Serve it if that was not done.")
-    elif intent.operation is Operation.SALE and (items := products_of(intent)):
+    elif screen.already_paid:
+        title, staff = _("DONE BEFORE"), _("Done before the interruption, and not done again.")
+        if intent.operation is Operation.PAYOUT:
+            staff = sentences(staff, _("Hand the cash out if that was not done."))
+    elif intent.is_paid_by_card:
+        staff = _("Paid by card: take no cash.")
+    elif (items := products_of(intent)) and (is_served(intent) or payment_text.has_goods(intent.order)):
         staff = _("Serve {items}.").format(items=items)
+    if intent.cash_minor is not None and intent.operation is Operation.PAYOUT:
+        amount, staff = intent.cash_minor, sentences(staff, payment_panels.rounded_from(amount, currency))
+    else:
+        staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     attendee = _("{amount} on your wristband.").format(amount=currency.format(screen.balance_minor))
-    return Panel(Light.GREEN, title, _amount(intent.amount_minor, currency), attendee, staff)
+    return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)
 
 
 def _red(screen: Red, currency: Currency) -> Panel:
     basket, attendee, staff = screen.basket, screen.refusal.attendee, screen.refusal.staff
     title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
     if staff == attendee:  # Show a shared message only once.
-        staff = _("Do not serve.") if basket and basket.operation is Operation.SALE else ""
+        staff = _("Do not serve.") if basket and basket.operation is Operation.SALE and not basket.is_refund else ""
     balance = currency.format(screen.available_minor)
     offer = (_("Take the {balance}, the rest another way").format(balance=balance), f"part {balance}")
     return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())
 
 
 def _amber(screen: Amber, currency: Currency) -> Panel:
-    style = notice_style(screen.notice)
+    style = notice_style(screen.notice, screen.operation)
     amount, attendee = "" if screen.operation is None else _amount(screen.amount_minor, currency), style.attendee
     if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
         attendee = _("If your wristband shows less than before, please ask at the till.")
+    elif screen.notice is TapNotice.CANCELLED and screen.is_paid_by_card:
+        attendee = _("You get this much back.")
     return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency)))
 
 

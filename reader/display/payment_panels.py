@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from mesh.core.currency import Currency
-from mesh.messages import _, sentences
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _, sentences, with_full_stop
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.payment_text import payments_text
+from reader.display.payment_text import cash_text, has_goods, payments_text, refund_instruction, voucher_limit_text
 from reader.messages import NOT_CHARGED
+from reader.orders.intent import Basket
+from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
 from reader.orders.order import CheckoutOrder
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
+from reader.payments.top_ups import ARM_AGAIN
 from reader.payments.wristband import WristbandHandler
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
@@ -31,64 +36,125 @@ def open_order_panel(
     if isinstance(phase, AwaitingTerminal | ConfirmingCharge):
         return _terminal_panel(phase, currency.format(phase.basket.amount_minor))
     basket = phase.unpaid if isinstance(phase, Idle) else phase.basket if isinstance(phase, Armed) else None
-    if basket is None or basket.order is None:
+    if basket is None:
         return None
-    order, amount = basket.order, currency.format(basket.amount_minor)
-    methods = payment_choices(order, offered)
-    if pending is not None and pending.is_for(order):
+    order, methods = basket.order, payment_choices(basket, offered)
+    if order is not None and pending is not None and pending.is_for(order):
         handler = HANDLERS[pending.request.method]
         others = (choice for choice in methods if choice not in {handler.command, handler.prompt})
         due, choices = currency.format(order.due_minor), (handler.command, *others, Choice.CANCEL)
         return Panel(Light.AMBER, pending.notice.title, due, pending.attendee, pending.staff, choices)
-    if isinstance(phase, Armed):
-        return _partially_paid(order, amount, currency, (*methods, Choice.CANCEL)) if order.payments else None
-    methods += (WristbandHandler.command, Choice.CANCEL, *new_orders)
-    if order.payments:
-        return _partially_paid(order, amount, currency, methods)
-    return Panel(Light.PLAIN, _("NOT PAID"), amount, NOT_CHARGED, _("Have it paid in another way."), methods)
+    is_armed = isinstance(phase, Armed)
+    choices = (
+        (*methods, Choice.CANCEL) if is_armed else (*methods, WristbandHandler.command, Choice.CANCEL, *new_orders)
+    )
+    if basket.is_paid_by_card:
+        panel = _paid_top_up(basket, is_armed=is_armed)
+    elif order is not None and order.payments:
+        panel = _partially_paid(order, currency)
+    elif is_armed:
+        return None
+    else:
+        panel = _unpaid(basket)
+    amount, staff = currency.format(basket.amount_minor), with_cash_text(panel.staff, basket, currency)
+    return replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
+
+
+def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:
+    """Add the basket's rounded amount, if any, to a text for staff."""
+    if basket.cash_minor is None:
+        return staff
+    return sentences(staff and with_full_stop(staff), cash_text(basket.cash_minor, currency))
+
+
+def rounded_from(exact_minor: int, currency: Currency) -> str:
+    return _("Rounded from {amount}.").format(amount=currency.format(abs(exact_minor)))
 
 
 def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
-    order, total = screen.order, currency.format(abs(screen.order.total_minor))
-    payments = payments_text(order.payments, currency)
-    if order.total_minor < 0 or order.about:
-        return Panel(
-            Light.GREEN, _("GIVEN BACK"), total, payments, _("Give back {payments}.").format(payments=payments)
-        )
+    order, payments = screen.order, payments_text(screen.order.payments, currency)
     serve = _("Serve {items}.").format(items=order.summary) if order.summary else _("Serve.")
-    if screen.change_minor:
+    if order.total_minor < 0:
+        title, attendee = _("GIVEN BACK"), payments
+        staff = sentences(_give_back_text(order, currency), serve if has_goods(order) else "")
+    elif order.about:
+        title, attendee = _("PAID BACK") if payments else _("DONE"), payments
+        staff = "" if screen.change_minor else _("Hand nothing out.")
+    else:
+        title, attendee, staff = _("PAID"), payments if len(order.payments) > 1 else _("Thank you."), serve
+    if order.total_minor > 0 and screen.change_minor:
         change = currency.format(screen.change_minor)
-        staff = sentences(_("Change {change}.").format(change=change), serve)
-        return Panel(Light.GREEN, _("PAID"), total, _("Your change: {change}").format(change=change), staff)
-    return Panel(Light.GREEN, _("PAID"), total, payments if len(order.payments) > 1 else _("Thank you."), serve)
+        attendee = _("Your change: {change}").format(change=change)
+        staff = sentences(_("Change {change}.").format(change=change), staff)
+    if order.rounding_minor:
+        staff = sentences(staff, rounded_from(order.total_minor, currency))
+    return Panel(Light.GREEN, title, currency.format(abs(order.total_minor + order.rounding_minor)), attendee, staff)
+
+
+def _give_back_text(order: CheckoutOrder, currency: Currency) -> str:
+    """Ask staff to hand over the last payment if it is cash. Everything else has been given back already."""
+    is_cash = order.payments[-1].kind is PaymentMethod.CASH
+    done, to_do = (order.payments[:-1], order.payments[-1:]) if is_cash else (order.payments, ())
+    texts = ((_("Give back {payments}."), to_do), (_("{payments} given back."), done))
+    return sentences(*(text.format(payments=payments_text(paid, currency)) for text, paid in texts if paid))
 
 
 def unseen_sale_panel(order: CheckoutOrder, currency: Currency) -> Panel:
-    """Return the panel for a sale that completed just before a restart, without being displayed."""
+    """Return the panel for a sale or refund that completed just before a restart, without being displayed."""
+    total, choices = currency.format(abs(order.total_minor + order.rounding_minor)), (Choice.SERVED,)
+    if order.total_minor < 0:
+        staff = sentences(_("Given back before the restart."), refund_instruction(order, currency))
+        return Panel(Light.AMBER, _("GIVEN BACK"), total, _("You get this much back."), staff, choices)
     paid = _("Paid before the restart: do not take the money again.")
     if payments := payments_text(order.payments, currency):
         paid = _("Paid before the restart, {payments}: do not take the money again.").format(payments=payments)
+    if order.about:
+        staff = sentences(paid if payments else "", _("Hand nothing out."))
+        return Panel(Light.AMBER, _("DONE BEFORE"), total, _("This is done."), staff, choices)
     serve = _("Serve {items}, unless that was done.") if order.summary else _("Serve it, unless that was done.")
-    total, staff = currency.format(abs(order.total_minor)), sentences(paid, serve.format(items=order.summary))
-    return Panel(Light.AMBER, _("PAID: SERVE"), total, _("This is paid."), staff, (Choice.SERVED,))
+    staff = sentences(paid, serve.format(items=order.summary))
+    return Panel(Light.AMBER, _("PAID: SERVE"), total, _("This is paid."), staff, choices)
 
 
-def _partially_paid(order: CheckoutOrder, amount: str, currency: Currency, choices: tuple[str, ...]) -> Panel:
+def _unpaid(basket: Basket) -> Panel:
+    if basket.operation in PAYS_GUEST:
+        title = OPERATIONS[basket.operation].waiting_title
+        return Panel(Light.PLAIN, title, "", _("One moment, please."), _("It has not been given back yet."))
+    staff: str = _("Have it paid in another way.")
+    if basket.operation in TOP_UPS:
+        staff = _("Try the card again, or take cash and {choose}.").format(choose=ARM_AGAIN)
+    return Panel(Light.PLAIN, _("NOT PAID"), attendee=NOT_CHARGED, staff=staff)
+
+
+def _paid_top_up(basket: Basket, *, is_armed: bool) -> Panel:
+    title, staff = OPERATIONS[basket.operation].waiting_title, _("Paid by card: take no cash.")
+    if is_armed:
+        attendee = _("Hold your wristband to the reader.")
+        return Panel(Light.PLAIN, title, attendee=attendee, staff=staff, asks_for_wristband=True)
+    staff = _("Paid by card, but not on a wristband yet: {choose}, or cancel and refund the card.")
+    return Panel(Light.AMBER, title, attendee=_("One moment, please."), staff=staff.format(choose=ARM_AGAIN))
+
+
+def _partially_paid(order: CheckoutOrder, currency: Currency) -> Panel:
     payments = payments_text(order.payments, currency)
     progress = (abs(order.total_minor - order.remaining_minor), abs(order.total_minor))
     if order.total_minor < 0:
-        attendee, staff = _("One moment, please."), _("{payments} given back.").format(payments=payments)
-        return Panel(Light.PLAIN, _("STILL TO GIVE"), amount, attendee, staff, choices, progress=progress)
-    attendee, staff = _("Another wristband, or another way to pay."), _("{payments} paid.").format(payments=payments)
-    return Panel(
-        Light.PLAIN, _("STILL TO PAY"), amount, attendee, staff, choices, progress=progress, asks_for_wristband=True
-    )
+        staff = sentences(_("{payments} given back.").format(payments=payments), refund_instruction(order, currency))
+        return Panel(Light.PLAIN, _("STILL TO GIVE"), "", _("One moment, please."), staff, progress=progress)
+    attendee = _("Another wristband, or another way to pay.")
+    staff = sentences(_("{payments} paid.").format(payments=payments), voucher_limit_text(order))
+    return Panel(Light.PLAIN, _("STILL TO PAY"), "", attendee, staff, progress=progress, asks_for_wristband=True)
 
 
 def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> Panel:
+    pays_guest = phase.basket.operation in PAYS_GUEST
     if isinstance(phase, AwaitingTerminal):
-        staff = _("To stop it, cancel on the terminal.")
-        return Panel(Light.PLAIN, _("BY CARD"), amount, _("Please use the card terminal."), staff, (Choice.CANCEL,))
-    staff = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
-    choices = (Choice.CHARGED, Choice.NOT_CHARGED)
-    return Panel(Light.AMBER, _("CARD CHARGED?"), amount, _("One moment, please."), staff, choices)
+        title, staff = _("REFUND TO CARD") if pays_guest else _("BY CARD"), _("To stop it, cancel on the terminal.")
+        return Panel(Light.PLAIN, title, amount, _("Please use the card terminal."), staff, (Choice.CANCEL,))
+    if pays_guest:
+        title = _("CARD REFUNDED?")
+        staff = _("Look at the card terminal: does it say that this was refunded? It is not asked again.")
+    else:
+        title = _("CARD CHARGED?")
+        staff = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
+    return Panel(Light.AMBER, title, amount, _("One moment, please."), staff, (Choice.CHARGED, Choice.NOT_CHARGED))

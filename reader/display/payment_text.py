@@ -3,20 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Operation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind
 from mesh.messages import _, join, sentences
 from mesh.shell.system.output import Json
-from reader.display.notices import ORDER_NOTICES
+from reader.display.notices import notice_style
+from reader.orders.operations import PAYS_GUEST
 from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments import voucher
 from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS
 from reader.tap.events import Amber, OrderSettled, TapNotice
 
+_REPAID_BEFORE_RESTART: Final = _(
+    "{amount} was PAID BACK by the guest before the restart{payments}: do not take the money again. Hand nothing out, "
+    "and type 'served'."
+)
+
 
 def payments_text(payments: Iterable[OrderPayment], currency: Currency) -> str:
     """List payments or refunds, as in "EUR 5.00 in cash, EUR 8.00 by wristband"."""
-    amounts = ((HANDLERS[payment.kind], currency.format(abs(payment.amount_minor))) for payment in payments)
+    amounts = ((HANDLERS[payment.kind], currency.format(abs(payment.rounded_minor))) for payment in payments)
     return join(", ", (handler.amount_text.format(amount=amount) for handler, amount in amounts))
 
 
@@ -24,17 +35,61 @@ def notice_text(screen: Amber, currency: Currency) -> str:
     """Fill in the staff text of an order notice or of a payment method's notice."""
     notice, order, amount = screen.notice, screen.order, currency.format(screen.amount_minor)
     if isinstance(notice, PaymentNotice):
-        return notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose)
+        return _payment_notice_text(notice, screen, currency)
     payments = "" if order is None else payments_text(order.payments, currency)
-    # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
-    verb = _("give back") if order is not None and order.total_minor < 0 else _("pay")
-    text = ORDER_NOTICES[notice].staff.format(
+    is_repaid = notice is TapNotice.SOLD_BEFORE_RESTART and screen.is_refund and screen.operation is Operation.SALE
+    text = (_REPAID_BEFORE_RESTART if is_repaid else notice_style(notice, screen.operation).staff).format(
         amount=amount,
-        pay=join(", ", (verb, payments)),
+        # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
+        pay=_("give back") if screen.operation in PAYS_GUEST else join(", ", (_("pay"), payments)),
         payments=payments and join("", (", ", payments)),
         reason=screen.note and join("", (": ", screen.note)),
+        instruction="" if order is None else refund_instruction(order, currency),
     )
-    return sentences(text, hand_back_text(order, currency) if notice is TapNotice.PART_CREDITED else "")
+    if notice is TapNotice.PART_CREDITED:
+        return sentences(text, hand_back_text(order, currency))
+    if notice is TapNotice.STILL_TO_PAY:
+        return sentences(text, voucher_limit_text(order), cash_text(screen.cash_minor, currency))
+    return text
+
+
+def _payment_notice_text(notice: PaymentNotice, screen: Amber, currency: Currency) -> str:
+    cash = HANDLERS[PaymentMethod.CASH]
+    is_cash = notice in {cash.refund_notice, cash.repayment_notice} and screen.cash_minor is not None
+    amount = currency.format((screen.cash_minor or 0) if is_cash else screen.amount_minor)
+    text = notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose)
+    return text if is_cash else sentences(text, cash_text(screen.cash_minor, currency))
+
+
+def cash_text(cash_minor: int | None, currency: Currency) -> str:
+    """State the rounded amount of an order. Empty if rounding does not change it."""
+    return "" if cash_minor is None else _("In cash, rounded: {amount}.").format(amount=currency.format(cash_minor))
+
+
+def voucher_limit_text(order: CheckoutOrder | None) -> str:
+    return voucher.GOODS_ONLY_TEXT if order is not None and voucher.is_limited_to_goods(order) else ""
+
+
+def refund_instruction(order: CheckoutOrder, currency: Currency) -> str:
+    """Tell staff the next step of an order that pays the guest: one that is under way, or settled but not displayed."""
+    if order.is_settled:
+        # Staff have seen the screens of all earlier payments.
+        cash_minor = OrderSettled(order).change_minor
+        hand_out = _("Hand out {amount} in cash, unless that was done.").format(amount=currency.format(cash_minor))
+        serve = _("Serve {items}, unless that was done.").format(items=order.summary)
+        return sentences(hand_out if cash_minor else _("Do not give it back again."), serve if has_goods(order) else "")
+    if order.required_method is None:
+        return _("Give it back in cash, by card or, at a till, onto a wristband.")
+    notice = HANDLERS[order.required_method].refund_notice
+    due_minor = order.cash_due_minor if order.required_method is PaymentMethod.CASH else order.due_minor
+    return notice.staff.format(amount=currency.format(-due_minor), choose=notice.choose)
+
+
+def has_goods(order: CheckoutOrder | None) -> bool:
+    """Return True if the order has items from the price list to serve."""
+    if order is None or not order.summary:
+        return False
+    return any(line.kind is LineKind.GOODS and line.quantity > 0 for line in order.content.lines)
 
 
 def hand_back_text(order: CheckoutOrder | None, currency: Currency) -> str:
@@ -49,21 +104,29 @@ def hand_back_text(order: CheckoutOrder | None, currency: Currency) -> str:
 
 def settled_line(screen: OrderSettled, currency: Currency) -> str:
     order = screen.order
-    total, items = currency.format(abs(order.total_minor)), order.summary or "sale"
+    total, items = currency.format(abs(order.total_minor + order.rounding_minor)), order.summary or "sale"
+    if order.rounding_minor:
+        total += f" (rounded from {currency.format(abs(order.total_minor))})"
     paid = (
         HANDLERS[order.payments[0].kind].manner if len(order.payments) == 1 else payments_text(order.payments, currency)
     )
     if order.total_minor < 0:
-        return f"GREEN  {items}: {total} given back {paid}".rstrip()
+        return f"GREEN  {items}: {total} given back{':' if len(order.payments) > 1 else ''} {paid}"
     change = f"; change {currency.format(screen.change_minor)}" if screen.change_minor else ""
+    if order.about:
+        outcome = f"{total} paid back by the guest, {paid}{change}" if paid else "taken back, nothing to give back"
+        return f"GREEN  {items}: {outcome}"
     return f"GREEN  {items} for {total}{', ' if paid else ''}{paid}{change}"
 
 
 def settled_fields(screen: OrderSettled) -> dict[str, Json]:
+    """Return the fields of the `paid` event. `cash_minor` is the order's effect on the drawer, rounding included."""
     order = screen.order
     return {
         "receipt": screen.receipt,
         "amount_minor": order.total_minor,
         "change_minor": screen.change_minor,
+        "rounding_minor": order.rounding_minor,
+        "cash_minor": sum(paid.rounded_minor for paid in order.payments if paid.kind is PaymentMethod.CASH),
         "tenders": [{"kind": paid.kind.name.lower(), "amount_minor": paid.amount_minor} for paid in order.payments],
     }

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation
 from mesh.entries.packed_record import MAC_RECORD_BYTES
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
+from reader.orders.operations import CASH_DIRECTIONS
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
 from reader.orders.pricing import PricedOrder
 from reader.orders.saved_order import SavedOrder
@@ -42,13 +45,46 @@ class Basket:
     note: str = ""
     """Extra text for staff, such as whose account a reissue moves."""
     order: CheckoutOrder | None = None
-    """The sale or refund that this tap belongs to. None for other operations."""
+    """The sale, refund or top-up by bank card that this tap belongs to. None for other operations."""
     refund_method: PaymentMethod | None = None
     """Set if the amount is a refund that is due to a method other than a wristband."""
+    cashier: int = 0
+    cash_increment: int = NO_ROUNDING
+    """The venue's cash rounding, in minor units. Like `cashier`, it is read from `order` if there is one."""
+
+    @property
+    def is_refund(self) -> bool:
+        """True if this is part of the refund of a sale."""
+        return self.order is not None and bool(self.order.about)
+
+    @property
+    def is_paid_by_card(self) -> bool:
+        """True for a top-up or issue for which a bank card has been charged."""
+        return self.order is not None and self.order.top_up is not None and bool(self.order.payments)
+
+    @property
+    def cash_minor(self) -> int | None:
+        """The unsigned amount in cash. None unless cash can settle this basket and rounding changes the amount."""
+        order = self.order
+        if order is None:
+            exact = self.amount_minor if self.operation in CASH_DIRECTIONS else 0
+            rounded = round_cash(exact, self.cash_increment)
+        elif order.top_up is None and order.required_method in {None, PaymentMethod.CASH}:
+            exact, rounded = order.due_minor, order.cash_due_minor
+        else:
+            return None
+        return None if rounded == exact else abs(rounded)
+
+    def with_cash_increment(self, increment_minor: int) -> Basket:
+        if self.order is None:
+            return replace(self, cash_increment=increment_minor)
+        return replace(self, order=replace(self.order, cash_increment=increment_minor))
 
     def is_same_order(self, intent: Intent) -> bool:
         """Return True if this basket looks like the intent's order entered again."""
         if self.operation is not intent.operation or self.about != intent.about:
+            return False
+        if self.is_paid_by_card and intent.order is None:
             return False
         if self.order is not None and intent.order is not None:
             if self.order.content.lines != intent.order.content.lines:
@@ -74,6 +110,7 @@ class IntentDraft:
     """The 32-byte digest of the venue configuration whose limits were applied."""
     about: bytes = b""
     order: CheckoutOrder | None = None
+    supplement: Supplement | None = None
 
     def to_intent(self, written: bytes) -> Intent:
         """Complete the draft with `written`, its record plus signature or MAC."""
@@ -89,6 +126,7 @@ class IntentDraft:
             self.document,
             self.about,
             self.order,
+            self.supplement,
         )
 
 
@@ -107,6 +145,8 @@ class Intent:
     document: bytes
     about: bytes = b""
     order: CheckoutOrder | None = None
+    supplement: Supplement | None = None
+    """The SUPPLEMENT entry to commit directly before the TAP entry."""
 
     def encode(self) -> bytes:
         """Deterministic CBOR, for the device's own store."""
@@ -121,9 +161,27 @@ class Intent:
             self.slot,
             self.document,
         ]
-        if self.order is not None:
-            return encode([*fields, self.about, self.order.as_value()])
+        order = None if self.order is None else self.order.as_value()
+        if self.supplement is not None:
+            return encode([*fields, self.about, order, self.supplement.encode()])
+        if order is not None:
+            return encode([*fields, self.about, order])
         return encode([*fields, self.about] if self.about else fields)
+
+    @property
+    def is_refund(self) -> bool:
+        return self.order is not None and bool(self.order.about)
+
+    @property
+    def is_paid_by_card(self) -> bool:
+        return self.order is not None and self.order.top_up is not None
+
+    @property
+    def cash_minor(self) -> int | None:
+        """The unsigned amount in cash of a top-up, issue or payout. None unless rounding changes it."""
+        if self.supplement is None or not self.supplement.rounding_minor:
+            return None
+        return self.amount_minor + CASH_DIRECTIONS[self.operation] * self.supplement.rounding_minor
 
     @property
     def payment(self) -> OrderPayment:
@@ -132,8 +190,8 @@ class Intent:
 
     @property
     def order_after(self) -> CheckoutOrder | None:
-        """The order including this tap's payment."""
-        return None if self.order is None else self.order.with_payment(self.payment)
+        """The sale or refund including this tap's payment."""
+        return None if self.order is None or self.is_paid_by_card else self.order.with_payment(self.payment)
 
     @property
     def is_partial_payment(self) -> bool:
@@ -206,7 +264,7 @@ def decode_intent(data: bytes) -> Intent:
             bytes(document),
             *optional,
         ] if version == INTENT_VERSION:
-            about, order = _decode_optional_fields(
+            about, order, supplement = _decode_optional_fields(
                 Operation(operation) if 0 <= operation <= max(Operation) else None, optional
             )
         case _:
@@ -217,23 +275,29 @@ def decode_intent(data: bytes) -> Intent:
         raise BadIntent("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
         raise BadIntent("an unfinished tap in this device's store has fields out of range")
-    return Intent(tap_id, card, Operation(operation), amount, witness, written, slot, document, about, order)
+    return Intent(
+        tap_id, card, Operation(operation), amount, witness, written, slot, document, about, order, supplement
+    )
 
 
 def _decode_optional_fields(
     operation: Operation | None, optional: Sequence[Value]
-) -> tuple[bytes, CheckoutOrder | None]:
+) -> tuple[bytes, CheckoutOrder | None, Supplement | None]:
     match optional:
         case [] if operation not in ABOUT_BYTES:
-            return b"", None
+            return b"", None, None
         case [bytes(about)] if operation is not None and len(about) == ABOUT_BYTES.get(operation):
-            return about, None
+            return about, None, None
         case [bytes(about), value] if (
             operation is not None
             and len(about) == ABOUT_BYTES.get(operation, 0)
             and (order := decode_checkout_order(value)) is not None
         ):
-            return about, order
+            return about, order, None
+        case [b"", value, bytes(supplement)] if operation in CASH_DIRECTIONS and (
+            (order := decode_checkout_order(value)) is not None or value is None
+        ):
+            return b"", order, decode_supplement(supplement)
         case _:
             raise BadIntent("an unfinished tap in this device's store has invalid optional fields")
 
@@ -253,7 +317,7 @@ def new_basket(
     if products is not None:
         return next_basket(CheckoutOrder(nonce, products.to_order(begun_ms, cashier), summary=products.summary))
     if operation is not Operation.SALE:
-        return Basket(operation, amount_minor, nonce, about, card)
+        return Basket(operation, amount_minor, nonce, about, card, cashier=cashier)
     order = order_for_amount(amount_minor, nonce, begun_ms, cashier)
     return Basket(operation, amount_minor, order.tap_id, about, card, order=order)
 
@@ -263,6 +327,8 @@ def next_basket(order: CheckoutOrder, amount_minor: int | None = None) -> Basket
 
     A credit is never split, because a wristband that leaves mid-tap could then hold a part that nobody knows of.
     """
+    if order.top_up is not None:
+        return Basket(order.top_up, order.total_minor, order.tap_id, order=order)
     if order.refunds_due:
         due = order.refunds_due[0]
         if due.kind is not PaymentMethod.WRISTBAND:

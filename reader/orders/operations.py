@@ -17,6 +17,13 @@ class Handover(Enum):
     NOTHING = "nothing"
 
 
+TOP_UPS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
+PAYS_GUEST: Final = frozenset({Operation.VOID, Operation.REFUND})
+"""The operations of an order whose money goes to the guest, whichever method moves it."""
+CASH_DIRECTIONS: Final = {**dict.fromkeys(TOP_UPS, 1), Operation.PAYOUT: -1}
+"""The sign with which an operation's amount enters the drawer, unless a bank card pays it."""
+
+
 class OperationInfo(NamedTuple):
     """`name` appears in JSON output. `instruction` tells staff what to do after the green light."""
 
@@ -57,3 +64,12 @@ OPERATIONS: Final = {
         "reissue", _("reissue of {amount}"), Handover.NOTHING, _("TO MOVE HERE"), _("READY TO USE")
     ),
 }
+REPAYMENT: Final = OperationInfo(
+    "sale", _("repayment of {amount}"), Handover.NOTHING, _("TO PAY BACK"), _("PAID BACK"), _("Hand nothing out.")
+)
+"""A debit within a refund: the guest pays back a deposit that was returned."""
+
+
+def operation_info(operation: Operation, *, is_refund: bool) -> OperationInfo:
+    """Return the texts of an operation. `is_refund` is True if it is part of the refund of a sale."""
+    return REPAYMENT if is_refund and operation is Operation.SALE else OPERATIONS[operation]

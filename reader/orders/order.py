@@ -1,7 +1,7 @@
 """An order at the checkout, with the payments made so far.
 
 An order may be split across several payments, and its SALE entry is written with the last one. A refund is an order
-with negated lines. Without a price list, an order is a single line with the typed amount.
+with negated lines. Without a price list, an order is a single line with the typed amount. So is a top-up by bank card.
 """
 
 from __future__ import annotations
@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 
+from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value
+from mesh.core.kinds import Operation
 from mesh.entries import sale
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, Tender
+from mesh.entries.supplement import Supplement
 from mesh.errors import PeerError
 from mesh.messages import _, join
+from reader.orders.operations import TOP_UPS
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +33,13 @@ class OrderPayment:
     """Taps only: the 8-byte wristband id."""
     written_hash: bytes = b""
     """Taps only: the 32-byte hash of the written record."""
+    rounding_minor: int = 0
+    """Cash only: the amount that the drawer gained by rounding."""
+
+    @property
+    def rounded_minor(self) -> int:
+        """The amount that changed hands."""
+        return self.amount_minor + self.rounding_minor
 
     @property
     def tender(self) -> Tender:
@@ -50,11 +61,24 @@ class CheckoutOrder:
     tap_attempts: int = 0
     """Number of tap ids used so far."""
     refunds_due: tuple[OrderPayment, ...] = ()
-    """Refunds only: the amounts still to return, in order, each to the method that paid it."""
+    """Refunds only: the amounts still to move, in order, with their methods. Staff choose the method for any rest."""
+    cash_increment: int = NO_ROUNDING
+    """The venue's cash rounding when the order was entered, in minor units."""
+    top_up: Operation | None = None
+    """Set if a bank card pays this top-up or issue. Such an order is never settled: it ends with its tap."""
 
     @property
     def total_minor(self) -> int:
         return sum(line.gross_minor for line in self.content.lines)
+
+    @property
+    def goods_minor(self) -> int:
+        """The total without deposits and tips."""
+        return sum(line.gross_minor for line in self.content.lines if line.kind is LineKind.GOODS)
+
+    @property
+    def rounding_minor(self) -> int:
+        return sum(payment.rounding_minor for payment in self.payments)
 
     @property
     def remaining_minor(self) -> int:
@@ -63,12 +87,28 @@ class CheckoutOrder:
 
     @property
     def is_settled(self) -> bool:
-        return not self.remaining_minor and not self.refunds_due
+        return not self.remaining_minor and not self.refunds_due and self.top_up is None
 
     @property
     def due_minor(self) -> int:
         """The most that the next payment or refund can settle."""
         return self.refunds_due[0].amount_minor if self.refunds_due else self.remaining_minor
+
+    @property
+    def cash_due_minor(self) -> int:
+        return round_cash(self.due_minor, self.cash_increment)
+
+    @property
+    def required_method(self) -> PaymentMethod | None:
+        """The method to which the next part of a refund must return. None if staff may choose."""
+        return self.refunds_due[0].kind if self.refunds_due and self.due_minor < 0 else None
+
+    @property
+    def supplement(self) -> Supplement | None:
+        """The supplement of the SALE entry, or None if it needs none."""
+        if not self.about and not self.rounding_minor:
+            return None
+        return Supplement(self.content.cashier, rounding_minor=self.rounding_minor)
 
     @property
     def tap_id(self) -> bytes:
@@ -96,10 +136,12 @@ class CheckoutOrder:
     def as_value(self) -> Value:
         """Return the CBOR value that is stored in intents and saved orders."""
         fields: list[Value] = [self.nonce, self.content.as_value(), self.about]
-        if not (self.payments or self.tap_attempts or self.refunds_due):
+        has_options = self.cash_increment != NO_ROUNDING or self.top_up is not None
+        if not (self.payments or self.tap_attempts or self.refunds_due or has_options):
             return [*fields, str(self.summary)] if self.summary else fields
         payments: list[Value] = [list(map(_encode_payment, payments)) for payments in (self.payments, self.refunds_due)]
-        return [*fields, str(self.summary), self.tap_attempts, *payments]
+        options: list[Value] = [self.cash_increment, self.top_up] if has_options else []
+        return [*fields, str(self.summary), self.tap_attempts, *payments, *options]
 
 
 def order_for_amount(amount_minor: int, nonce: bytes, begun_ms: int, cashier: int = 0) -> CheckoutOrder:
@@ -108,7 +150,8 @@ def order_for_amount(amount_minor: int, nonce: bytes, begun_ms: int, cashier: in
 
 
 def _encode_payment(payment: OrderPayment) -> Value:
-    return list(astuple(payment))
+    fields = list(astuple(payment))
+    return fields if payment.rounding_minor else fields[:-1]
 
 
 def summarise(items: Iterable[str], returned: Iterable[tuple[int, str]]) -> str:
@@ -142,11 +185,24 @@ def decode_checkout_order(value: Value) -> CheckoutOrder | None:
             return CheckoutOrder(nonce, content, about)
         case [str(summary)]:
             return CheckoutOrder(nonce, content, about, _decode_summary(summary, content))
-        case [str(summary), int(attempts), list(paid), list(due)]:
+        case [str(summary), int(attempts), list(paid), list(due), *options]:
             payments, refunds = (tuple(filter(None, map(_decode_payment, values))) for values in (paid, due))
             if (len(payments), len(refunds)) != (len(paid), len(due)):
                 return None
-            return CheckoutOrder(nonce, content, about, _decode_summary(summary, content), payments, attempts, refunds)
+            order = CheckoutOrder(nonce, content, about, _decode_summary(summary, content), payments, attempts, refunds)
+            return _with_options(order, options)
+        case _:
+            return None
+
+
+def _with_options(order: CheckoutOrder, options: list[Value]) -> CheckoutOrder | None:
+    match options:
+        case []:
+            return order
+        case [int(increment), None] if increment > 0:
+            return replace(order, cash_increment=increment)
+        case [int(increment), int(top_up)] if increment > 0 and top_up in TOP_UPS:
+            return replace(order, cash_increment=increment, top_up=Operation(top_up))
         case _:
             return None
 
@@ -155,5 +211,7 @@ def _decode_payment(value: Value) -> OrderPayment | None:
     match value:
         case [int(kind), int(amount), bytes(reference), bytes(card), bytes(written)] if 0 <= kind <= max(PaymentMethod):
             return OrderPayment(PaymentMethod(kind), amount, reference, card, written)
+        case [*fields, int(rounding)] if (payment := _decode_payment(fields)) is not None:
+            return replace(payment, rounding_minor=rounding)
         case _:
             return None

@@ -23,6 +23,13 @@ class BankCardHandler(handler.PaymentHandler):
         type_or_touch("type 'card'", label),
     )
     refund_instruction = _("On the card that paid it.")
+    repayment_notice = handler.PaymentNotice(
+        "only_card",
+        _("BY CARD"),
+        _("Please pay this much back."),
+        _("The guest must pay {amount} back: {choose} to charge the guest's card."),
+        type_or_touch("type 'card'", label),
+    )
     unavailable_text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
 
     def is_offered(self, equipment: handler.PaymentEquipment) -> bool:
@@ -31,4 +38,4 @@ class BankCardHandler(handler.PaymentHandler):
     def pay(
         self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
     ) -> handler.PaymentDecision:
-        return handler.AwaitTerminal()
+        return handler.AwaitTerminal(order)

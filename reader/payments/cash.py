@@ -1,14 +1,26 @@
-"""Cash: accepted while the drawer is open. Less than the amount due pays a part; more produces change."""
+"""Cash: accepted while the drawer is open. Less than the amount due pays a part; more produces change.
+
+Only multiples of the venue's smallest coin change hands. The payment that settles an amount records the difference.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
+from mesh.core.cash_rounding import round_cash
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler
+
+BELOW_SMALLEST_COIN: Final = handler.PaymentNotice(
+    "below_smallest_coin",
+    _("TYPE IT AGAIN"),
+    _("One moment, please."),
+    _("That is less than the smallest coin. {amount} still to pay."),
+)
 
 
 class CashHandler(handler.PaymentHandler):
@@ -26,6 +38,13 @@ class CashHandler(handler.PaymentHandler):
         type_or_touch("type 'cash'", label),
     )
     refund_instruction = _("In cash, as it was paid.")
+    repayment_notice = handler.PaymentNotice(
+        "only_cash",
+        _("IN CASH"),
+        _("Please pay this much back."),
+        _("The guest must pay {amount} back: take it from the guest and {choose}."),
+        type_or_touch("type 'cash'", label),
+    )
     unavailable_text = _(
         "the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'"
     )
@@ -40,7 +59,8 @@ class CashHandler(handler.PaymentHandler):
     def pay(
         self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
     ) -> handler.PaymentDecision:
-        due, tendered = order.due_minor, request.amount_minor
-        if tendered is None or due < 0 or order.refunds_due:
-            return OrderPayment(self.method, due)
-        return OrderPayment(self.method, min(due, tendered))
+        due, rounded = order.due_minor, order.cash_due_minor
+        tendered = rounded if request.amount_minor is None else round_cash(request.amount_minor, order.cash_increment)
+        if tendered >= rounded:
+            return OrderPayment(self.method, due, rounding_minor=rounded - due)
+        return OrderPayment(self.method, tendered) if tendered else handler.PaymentRejected(BELOW_SMALLEST_COIN)

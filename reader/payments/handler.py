@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from mesh.core.kinds import Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import Message
 from mesh.views.register.vouchers import Redemption
@@ -76,16 +77,22 @@ class AwaitWristband:
     basket: Basket
 
 
+@dataclass(frozen=True, slots=True)
 class AwaitTerminal:
-    """A decision to send the amount due to the card terminal."""
+    """A decision to send the order's amount due to the card terminal."""
+
+    order: CheckoutOrder
 
 
-PaymentDecision: TypeAlias = OrderPayment | PaymentRejected | PendingPayment | AwaitWristband | AwaitTerminal
+PaymentStep: TypeAlias = PaymentRejected | PendingPayment | AwaitWristband | AwaitTerminal
+"""A decision that moves no money yet."""
+PaymentDecision: TypeAlias = OrderPayment | PaymentStep
 
 
 @dataclass(frozen=True, slots=True)
 class PaymentContext:
     terms: VenueTerms | None
+    roles: frozenset[Role]
     name_of: Callable[[bytes], str]
     """Maps a log id to its device's name."""
     voucher_uses: Callable[[bytes], Sequence[Redemption]]
@@ -115,6 +122,8 @@ class PaymentHandler:
     """The notice that a refund must use this method."""
     refund_instruction: str = ""
     """The staff text of the panel while such a refund is due."""
+    repayment_notice: PaymentNotice | None = None
+    """The notice that proposes this method if the guest owes money for a refund."""
     example: str = ""
     """The entry in `help`, if it differs from `command`."""
     prompt: str = ""
@@ -133,10 +142,14 @@ class PaymentHandler:
         """Return True if every unpaid order gets a button for `command`."""
         return bool(self.command) and not self.prompt
 
+    def payable_minor(self, order: CheckoutOrder) -> int:
+        """Return the most that this method may pay of the order's remaining amount."""
+        return order.remaining_minor
+
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> Pay | None:
         """Parse a command other than the bare `command`. Return None if it is not for this method."""
         return None
 
     def pay(self, request: Pay, order: CheckoutOrder, context: PaymentContext) -> PaymentDecision:
-        """Decide on a payment. If `order` is a refund, its next amount is due to this method."""
+        """Decide on a payment. If `order` has refunds due, the next one is due to this method."""
         return OrderPayment(self.method, order.due_minor)

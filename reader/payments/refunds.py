@@ -1,12 +1,20 @@
-"""Allocation of a refund to the payments of the original sale."""
+"""Allocation of a refund to the payments of the original sale.
+
+1. Only the net amount of the refunded lines moves, in one direction.
+2. Money that is owed to the guest returns to the payments that the guest made, last first. If they do not cover it,
+   because returned deposits paid for some of the goods, staff choose the method for the rest.
+3. Tokens (vouchers) return last and only in full. Those that stay redeemed never exceed the goods that the guest keeps.
+4. If the guest owes money, the sale's last method is proposed for all of it. Staff may choose another.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from mesh.entries.sale import OrderLine
-from reader.orders.order import CheckoutOrder
+from mesh.limits import SALE_TENDERS_MAX
+from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.table import HANDLERS
 
 
@@ -19,32 +27,70 @@ def plan_refund(
     cashier: int = 0,
     begun_ms: int = 0,
 ) -> CheckoutOrder:
-    """Build the order that refunds `lines` of `sale`, by default all of them.
+    """Build the order that refunds `lines`, by default all that are left. Check it with :func:`splits_token`.
 
-    `cashier` and `begun_ms` are the refund's own. Money returns to the payments in reverse order. Tokens come
-    last, because they can only be refunded in full.
+    Args:
+        sale: The lines and payments of the sale that are not refunded yet.
+        nonce: The refund's nonce.
+        lines: The lines to refund, with the signs that they have in the sale.
+        summary: The refunded items, if they differ from the sale's.
+        cashier: The cashier who makes the refund.
+        begun_ms: The Unix time at which the refund was entered.
     """
     negated = tuple(map(_negate, sale.content.lines if lines is None else lines))
     content = replace(sale.content, cashier=cashier, begun_ms=begun_ms, lines=negated)
-    remaining, refunds = sum(line.gross_minor for line in content.lines), []
-    newest_first = sale.payments[::-1]
-    for payment in sorted(newest_first, key=lambda payment: HANDLERS[payment.kind].is_token):
-        if not remaining:
-            break
-        amount = max(remaining, -payment.amount_minor) if remaining < 0 else min(remaining, -payment.amount_minor)
-        if amount:
-            # The record hash permits a refund in the ledger, which can only abort a whole tap.
-            written_hash = payment.written_hash if amount == -payment.amount_minor else b""
-            refunds.append(replace(payment, amount_minor=amount, written_hash=written_hash))
-            remaining -= amount
-    return CheckoutOrder(nonce, content, sale.nonce, summary or sale.summary, refunds_due=tuple(refunds))
+    refund = CheckoutOrder(nonce, content, sale.nonce, summary or sale.summary)
+    allocate = _propose_repayment if refund.total_minor > 0 else _allocate_to_payments
+    return replace(refund, refunds_due=allocate(refund, sale))
 
 
 def splits_token(refund: CheckoutOrder, sale: CheckoutOrder) -> bool:
-    """Return True if `refund` would return only part of a token's payment."""
-    in_full = {(payment.reference, -payment.amount_minor) for payment in sale.payments}
-    tokens = (due for due in refund.refunds_due if HANDLERS[due.kind].is_token)
-    return any((due.reference, due.amount_minor) not in in_full for due in tokens)
+    """Return True if `refund` must be refused, because rule 3 would require returning only part of a token."""
+    return -_total(_tokens(refund.refunds_due)) < _tokens_to_return_minor(refund, sale)
+
+
+def _propose_repayment(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
+    return tuple(OrderPayment(last.kind, refund.total_minor, card=last.card) for last in _money(sale.payments)[-1:])
+
+
+def _allocate_to_payments(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
+    remaining, required = -refund.total_minor, _tokens_to_return_minor(refund, sale)
+    money, tokens = list[OrderPayment](), list[OrderPayment]()
+    for token in reversed(_tokens(sale.payments)):
+        if -_total(tokens) < required and 0 < token.amount_minor <= remaining:
+            tokens.append(_reverse(token, token.amount_minor))
+            remaining -= token.amount_minor
+    for payment in reversed(_money(sale.payments)):
+        if (amount := min(remaining, payment.amount_minor)) > 0:
+            money.append(_reverse(payment, amount))
+            remaining -= amount
+    # An uncovered rest needs a tender of its own in the SALE entry.
+    return (*money, *tokens)[-(SALE_TENDERS_MAX - bool(remaining)) :]
+
+
+def _tokens_to_return_minor(refund: CheckoutOrder, sale: CheckoutOrder) -> int:
+    """Return the least value of tokens that `refund` must return."""
+    redeemed, kept_goods = _total(_tokens(sale.payments)), sale.goods_minor + refund.goods_minor
+    uncovered = -refund.total_minor - sum(max(0, payment.amount_minor) for payment in _money(sale.payments))
+    return min(redeemed, max(redeemed - kept_goods, uncovered, 0))
+
+
+def _reverse(payment: OrderPayment, amount_minor: int) -> OrderPayment:
+    # The record hash permits a refund in the ledger, which can only abort a whole tap.
+    written_hash = payment.written_hash if amount_minor == payment.amount_minor else b""
+    return OrderPayment(payment.kind, -amount_minor, payment.reference, payment.card, written_hash)
+
+
+def _tokens(payments: Iterable[OrderPayment]) -> list[OrderPayment]:
+    return [payment for payment in payments if HANDLERS[payment.kind].is_token]
+
+
+def _money(payments: Iterable[OrderPayment]) -> list[OrderPayment]:
+    return [payment for payment in payments if not HANDLERS[payment.kind].is_token]
+
+
+def _total(payments: Iterable[OrderPayment]) -> int:
+    return sum(payment.amount_minor for payment in payments)
 
 
 def _negate(line: OrderLine) -> OrderLine:

@@ -14,7 +14,7 @@ from reader.orders.saved_order import SavedOrder
 
 def partial_after_commit(saved: SavedOrder | None, intent: Intent) -> SavedOrder | None:
     if intent.order is None:
-        if saved is None or all(payment.reference != intent.about for payment in saved.order.payments):
+        if saved is None or not belongs_to(saved, intent):
             return saved
         order = saved.order.without_tap(intent.about)  # The tap voided one of the payments.
         return SavedOrder(order) if order.payments else None
@@ -24,6 +24,8 @@ def partial_after_commit(saved: SavedOrder | None, intent: Intent) -> SavedOrder
 
 
 def partial_after_abort(saved: SavedOrder | None, intent: Intent) -> SavedOrder | None:
+    if saved is None and intent.order is not None and intent.is_paid_by_card:
+        return SavedOrder(intent.order, is_aborted=True)  # Staff cancelled it earlier, and must now refund the card.
     if saved is None or not belongs_to(saved, intent):
         return saved
     return replace(saved, order=saved.order.with_new_tap_id())

@@ -6,7 +6,8 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from mesh.entries.payment_methods import PaymentMethod
-from reader.orders.order import CheckoutOrder
+from reader.orders.intent import Basket
+from reader.orders.operations import TOP_UPS
 from reader.payments.bank_card import BankCardHandler
 from reader.payments.cash import CashHandler
 from reader.payments.gift import GiftHandler
@@ -27,12 +28,14 @@ def offered_payments(equipment: PaymentEquipment) -> tuple[str, ...]:
     return tuple(handler.command for handler in HANDLERS.values() if handler.is_offered(equipment))
 
 
-def payment_choices(order: CheckoutOrder | None, offered: Collection[str]) -> tuple[str, ...]:
-    """Return the ways to settle `order` other than presenting a wristband."""
-    if order is None:
-        return ()
-    if order.refunds_due:
-        handler = HANDLERS[order.refunds_due[0].kind]
+def payment_choices(basket: Basket, offered: Collection[str]) -> tuple[str, ...]:
+    """Return the ways to pay for `basket` other than presenting a wristband."""
+    order = basket.order
+    if order is None or order.top_up is not None:
+        is_unpaid_top_up = order is None and basket.operation in TOP_UPS and basket.amount_minor > 0
+        return (BankCardHandler.command,) if is_unpaid_top_up and BankCardHandler.command in offered else ()
+    if order.required_method is not None:
+        handler = HANDLERS[order.required_method]
         return (handler.command,) if handler.command and not handler.uses_antenna else ()
-    prompts = [handler.prompt for handler in HANDLERS.values() if handler.prompt and order.remaining_minor > 0]
+    prompts = [handler.prompt for handler in HANDLERS.values() if handler.prompt and handler.payable_minor(order) > 0]
     return (*(command for command in HANDLERS_BY_COMMAND if command in offered), *prompts)

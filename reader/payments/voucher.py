@@ -1,18 +1,21 @@
 """Paper vouchers, verified offline by the MAC in their number (docs/spec/voucher.md).
 
 1. A voucher pays once, up to its value, and gives no change. If the guest would lose value, staff must confirm.
-2. A voucher is spent if any log stored here redeems it. A double redemption while offline is reported later.
-3. A rejected voucher leaves the order unchanged.
+2. Vouchers pay only for goods. A deposit that they paid could be returned for cash, and a tip is paid out to staff.
+3. A voucher is spent if any log stored here redeems it. A double redemption while offline is reported later.
+4. A rejected voucher leaves the order unchanged.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.messages import _
+from mesh.messages import _, sentences
 from mesh.views.register.voucher_number import VOUCHER_DIGITS, is_voucher_number, strip_separators, voucher_value
+from mesh.views.register.vouchers import Redemption
 from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time
 from reader.orders.order import CheckoutOrder, OrderPayment
@@ -54,6 +57,20 @@ SPENT: Final = handler.PaymentNotice(
     _("This voucher was used before: {note}. It pays nothing more. {amount} still to pay."),
     is_decline=True,
 )
+REMOVED: Final = handler.PaymentNotice(
+    "voucher_removed",
+    _("USED BEFORE"),
+    _("This voucher was used before."),
+    _("A voucher of this order was used elsewhere meanwhile: {note}. It pays nothing here. {amount} still to pay."),
+    is_decline=True,
+)
+GOODS_ONLY_TEXT: Final = _("A voucher pays for goods only, not for deposits or tips.")
+GOODS_ONLY: Final = handler.PaymentNotice(
+    "voucher_goods_only",
+    _("GOODS ONLY"),
+    GOODS_ONLY_TEXT,
+    _("A voucher pays for goods only, not for deposits or tips. {amount} still to pay in another way."),
+)
 WORTH_MORE: Final = handler.PaymentNotice(
     "voucher_worth_more",
     _("VOUCHER"),
@@ -63,6 +80,13 @@ WORTH_MORE: Final = handler.PaymentNotice(
         "to take it all the same, or have it paid in another way."
     ),
     is_question=True,
+)
+WORTH_MORE_THAN_GOODS: Final = replace(
+    WORTH_MORE,
+    staff=_(
+        "The voucher is worth {note}, but pays only for the goods among the {amount} due: nothing is given back for "
+        "the rest. Type 'voucher' to take it all the same, or have it paid in another way."
+    ),
 )
 
 
@@ -86,6 +110,9 @@ class VoucherHandler(handler.PaymentHandler):
     is_token = True
     return_token_text = _("Give the voucher back.")
 
+    def payable_minor(self, order: CheckoutOrder) -> int:
+        return min(order.remaining_minor, order.goods_minor - _redeemed_minor(order))
+
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
         if words[:1] == [self.command]:
             return handler.Pay(self.method, reference=strip_separators("".join(words[1:])))
@@ -108,14 +135,39 @@ class VoucherHandler(handler.PaymentHandler):
         if any(payment.reference == reference for payment in order.payments):
             return handler.PaymentRejected(ALREADY_APPLIED)
         if uses := context.voucher_uses(reference):
-            return handler.PaymentRejected(
-                SPENT, f"{context.name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}"
-            )
-        if value_minor > order.due_minor and request.reference:
-            value, loss = terms.currency.format(value_minor), terms.currency.format(value_minor - order.due_minor)
+            return handler.PaymentRejected(SPENT, describe_use(uses, context.name_of))
+        payable_minor = self.payable_minor(order)
+        if payable_minor <= 0:
+            return handler.PaymentRejected(GOODS_ONLY)
+        if value_minor > payable_minor and request.reference:
+            value, loss = terms.currency.format(value_minor), terms.currency.format(value_minor - payable_minor)
+            notice = WORTH_MORE if payable_minor == order.due_minor else WORTH_MORE_THAN_GOODS
             attendee = _("Your voucher is worth {value}. Nothing is given back for the rest.").format(value=value)
-            staff = _("The guest would lose {loss}: {choose} to take it all the same, or have it paid in another way.")
-            return handler.PendingPayment(
-                request, order, WORTH_MORE, value, attendee, staff.format(loss=loss, choose=_CHOOSE)
-            )
-        return OrderPayment(self.method, min(value_minor, order.due_minor), reference)
+            choice = _("The guest would lose {loss}: {choose} to take it all the same, or have it paid in another way.")
+            staff = sentences("" if notice is WORTH_MORE else GOODS_ONLY_TEXT, choice.format(loss=loss, choose=_CHOOSE))
+            return handler.PendingPayment(request, order, notice, value, attendee, staff)
+        return OrderPayment(self.method, min(value_minor, payable_minor), reference)
+
+
+def describe_use(uses: Sequence[Redemption], name_of: Callable[[bytes], str]) -> str:
+    """Name the bar and time of a voucher's first redemption. Empty if there is none."""
+    return f"{name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}" if uses else ""
+
+
+def without_spent(order: CheckoutOrder, voucher_uses: Callable[[bytes], Sequence[Redemption]]) -> CheckoutOrder:
+    """Return an unrecorded order without those of its vouchers that another sale has redeemed."""
+
+    def is_spent(payment: OrderPayment) -> bool:
+        is_redemption = payment.kind is PaymentMethod.VOUCHER and payment.amount_minor > 0
+        return is_redemption and bool(voucher_uses(payment.reference))
+
+    return replace(order, payments=tuple(payment for payment in order.payments if not is_spent(payment)))
+
+
+def is_limited_to_goods(order: CheckoutOrder) -> bool:
+    """Return True if vouchers have paid for all of the order's goods, and only deposits and tips remain."""
+    return 0 < order.goods_minor <= _redeemed_minor(order) and order.remaining_minor > 0
+
+
+def _redeemed_minor(order: CheckoutOrder) -> int:
+    return sum(payment.amount_minor for payment in order.payments if payment.kind is PaymentMethod.VOUCHER)

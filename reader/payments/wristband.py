@@ -33,6 +33,4 @@ class WristbandHandler(handler.PaymentHandler):
     def pay(
         self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext
     ) -> handler.PaymentDecision:
-        if order.refunds_due and order.due_minor > 0:  # The order reverses a credit, such as a returned deposit.
-            return handler.PaymentRejected(self.refund_notice)
         return handler.AwaitWristband(next_basket(order, request.amount_minor))

@@ -19,9 +19,11 @@ import shutil
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import Currency
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
@@ -34,7 +36,7 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY
 from mesh.shell.office.lists import known_prices, record_prices
-from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, enrol
+from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
 from mesh.shell.storage.bootstrap import import_bootstrap
@@ -42,7 +44,7 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.files import read_file, rename_into_place, sync_directory, write_new_file
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.spreadsheets.prices import PriceRow
-from mesh.views.config.automerge_document import ConfigFields
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from reader.orders.saved_order import read_register_state
 from reader.screen.page_server import LAUNCH_FILE
 
@@ -85,7 +87,9 @@ def require_stall(directory: Path) -> None:
         raise NoStall(f"there is no stall in {directory}: check the path. Nothing was changed")
 
 
-async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow]) -> None:
+async def make_stall(
+    directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow], cash_rounding_minor: int = NO_ROUNDING
+) -> None:
     """Create a stall atomically. Without `prices`, staff enter amounts manually."""
     if (problem := check_device_name(name)) is not None:
         raise StallNotCreated(f"invalid stall name {name!r}: {problem}. Nothing was created")
@@ -95,7 +99,7 @@ async def make_stall(directory: Path, name: str, currency: Currency, prices: Seq
         manager = next(candidate for candidate in _MANAGER_NAMES if not same_device_name(candidate, name))
         # A single device sees every tap, so double spending is impossible and no cap is needed.
         fields = ConfigFields(name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"")
-        await create_venue(office, manager, fields)
+        await create_venue(office, manager, replace(fields, cash_rounding_minor=cash_rounding_minor))
         if prices:
             await record_prices(office, prices)
         _, response = await enrol(office, request, frozenset({Role.READER, Role.TILL}))
@@ -214,14 +218,26 @@ def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
 
 async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> Catalogue:
     """Replace the price list, even while the register runs. Idempotent: repeat it after an interruption."""
+    catalogue = await record_prices(directory / OFFICE, prices)
+    await _update_register(directory)
+    return catalogue
+
+
+async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
+    """Set the increment to which cash is rounded. Idempotent: repeat it after an interruption."""
     office = directory / OFFICE
-    catalogue = await record_prices(office, prices)
-    data = encode_bootstrap_bundle(await build_bootstrap(office))
+    if (await edit_document(office, ConfigEdit())).cash_rounding_minor != increment_minor:
+        await edit_document(office, ConfigEdit(cash_rounding_minor=increment_minor))
+    await _update_register(directory)
+
+
+async def _update_register(directory: Path) -> None:
+    """Pass the entries of the stall's office to its register."""
+    data = encode_bootstrap_bundle(await build_bootstrap(directory / OFFICE))
     try:
         import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
     except StoreInUse:
         submit_bootstrap(directory, data)
-    return catalogue
 
 
 async def current_prices(directory: Path) -> tuple[Currency, Catalogue | None]:

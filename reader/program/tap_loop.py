@@ -143,9 +143,10 @@ class TapLoop:
             case RefundOrder(order=order):
                 self._handled_uid = None
                 await self._dispatch(events.Arm(next_basket(order)))
-            case VoidLastSale():
+            case VoidLastSale(cashier=cashier):
                 self._handled_uid = None
-                await self._dispatch(events.VoidLast(self._runtime.random_bytes(TAP_ID_BYTES)))
+                tap_id = self._runtime.random_bytes(TAP_ID_BYTES)
+                await self._dispatch(events.VoidLast(tap_id, cashier, self._runtime.unix_ms()))
             case _:
                 await self._dispatch(command)
 

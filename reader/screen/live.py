@@ -122,7 +122,7 @@ class LiveScreen:
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         if transient is None or remaining_us <= 0:
             return ScreenState(self.number, steady, self._sound, self._last, currency, None, backlog)
-        panel = replace(transient.panel, choices=steady.choices)
+        panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
         if steady.amount and not panel.amount and not panel.attendee:
             # Keep the waiting order visible behind a message for staff.
             panel = replace(panel, attendee=join(": ", (steady.title, steady.amount)))

@@ -236,8 +236,9 @@ class App {
     return `${minor < 0 ? "−" : ""}${(Math.abs(minor) / 10 ** decimals).toFixed(decimals)}`;
   }
 
+  // The amount due in cash.
   get due() {
-    return Math.round(Number(this.state.amount.replace(/[^0-9.-]/g, "")) * 10 ** this.state.decimals);
+    return this.state.cash ?? Math.round(Number(this.state.amount.replace(/[^0-9.-]/g, "")) * 10 ** this.state.decimals);
   }
 
   setLook(change) {

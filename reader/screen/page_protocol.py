@@ -105,6 +105,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "choices": panel.choices,
             "offers": [(translate(name), command) for name, command in panel.offers],
             "part": panel.progress,
+            "cash": panel.cash_minor,
             "sheet": panel.sheet,
             "qr": panel.qr,
             "table": panel.table,

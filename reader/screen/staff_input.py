@@ -69,10 +69,11 @@ class StaffInput:
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
             self._displays.show_rejection(obstacle)
             return
+        if isinstance(command, NewOrder | VoidLastSale):
+            command = replace(command, cashier=self._register.cashier)
         if isinstance(command, NewOrder):
             if command.products is not None:
                 self._last_order = _PRICE_LIST_PIN.sub("", line)  # `same` uses current prices.
-            command = replace(command, cashier=self._register.cashier)
             if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
                 self._displays.show_reply(urgent)
         await self._checkout.send(command)

@@ -21,8 +21,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.device.own_logs import EntryDraft
+from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.wristband_record import key_id
 from reader.card import seal
@@ -48,10 +49,10 @@ def intent_transaction(opened: OpenIntent) -> JournalTransaction:
 def commit_transaction(opened: OpenIntent, receipt: int, saved: SavedOrder | None = None) -> JournalTransaction:
     """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number."""
     intent, committed = opened.intent, replace(opened, committed=True)
-    entries, after = [EntryDraft(Lane.MONEY, Kind.TAP, intent.tap_body())], partial_after_commit(saved, intent)
+    entries, after = _drafts(Kind.TAP, intent.tap_body(), intent.supplement), partial_after_commit(saved, intent)
     order = intent.order_after
     if order is not None and order.is_settled:
-        entries.append(EntryDraft(Lane.MONEY, Kind.SALE, order.sale_body(receipt)))
+        entries += _sale_drafts(order, receipt)
     rows = [(intent.tap_id, None if intent.is_partial_payment else committed.encode())]
     return JournalTransaction(tuple(entries), (*rows, *_order_row(saved, after)), events.CommitDurable())
 
@@ -64,8 +65,8 @@ def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> Journa
 
 def sale_transaction(order: CheckoutOrder, receipt: int) -> JournalTransaction:
     """Append the SALE entry. The order stays saved until displayed, or staff might charge again after a power cut."""
-    sale = EntryDraft(Lane.MONEY, Kind.SALE, order.sale_body(receipt))
-    return JournalTransaction((sale,), ((SAVED_ORDER_KEY, SavedOrder(order).encode()),), None)
+    sale = tuple(_sale_drafts(order, receipt))
+    return JournalTransaction(sale, ((SAVED_ORDER_KEY, SavedOrder(order).encode()),), None)
 
 
 def abort_order_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent] = ()) -> JournalTransaction:
@@ -77,9 +78,19 @@ def abort_order_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent] =
 def ledger_refund_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent], receipt: int) -> JournalTransaction:
     entries = _abort_drafts(order.payments[-1:], torn_voids)
     if order.is_settled:
-        entries.append(EntryDraft(Lane.MONEY, Kind.SALE, order.sale_body(receipt)))
+        entries += _sale_drafts(order, receipt)
     row = (SAVED_ORDER_KEY, SavedOrder(order).encode())
     return JournalTransaction(tuple(entries), (row, *((void.tap_id, None) for void in torn_voids)), None)
+
+
+def _sale_drafts(order: CheckoutOrder, receipt: int) -> list[EntryDraft]:
+    return _drafts(Kind.SALE, order.sale_body(receipt), order.supplement)
+
+
+def _drafts(kind: Kind, body: bytes, supplement: Supplement | None) -> list[EntryDraft]:
+    """Return a money entry, directly preceded by its supplement if it has one."""
+    entry = EntryDraft(Lane.MONEY, kind, body)
+    return [entry] if supplement is None else [EntryDraft(Lane.MONEY, Kind.SUPPLEMENT, supplement.encode()), entry]
 
 
 def _abort_drafts(payments: Sequence[OrderPayment], torn_voids: Sequence[Intent]) -> list[EntryDraft]:
@@ -118,11 +129,13 @@ class Checkout:
         self._venue, self._identity, self._now_us, self._storage_obstacle = venue, identity, now_us, storage_obstacle
         self._key_id = key_id(identity.signer.public_key)
         self._receipt = sales.receipt
-        self.machine, effects = start(open_intents, sales.last_sale, sales.partial)
+        self.machine, effects = start(open_intents, sales.last_sale, sales.partial, self.context())
         self.pending = deque(effects)
         self.on_step: Callable[[TapState, events.Event], None] = lambda before, event: None
         """Observer that is called after each transition, with the previous state and the event."""
         self._current_action: CheckoutAction | None = None
+        self._card_refunds = set[int]()
+        """The sequence numbers of the card terminal requests that were refunds."""
 
     def handle(self, event: events.Event) -> None:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
@@ -158,7 +171,8 @@ class Checkout:
             if isinstance(phase, AwaitingTerminal) or not isinstance(result, events.CardResultUnknown):
                 self.handle(result)
         elif isinstance(result, events.CardCharged) and request != self.machine.last_charged_request:
-            self.pending.append(events.Show(events.Amber(TapNotice.CHARGED_AFTER_ALL)))
+            operation = Operation.REFUND if request in self._card_refunds else None
+            self.pending.append(events.Show(events.Amber(TapNotice.CHARGED_AFTER_ALL, operation=operation)))
 
     def next_action(self) -> CheckoutAction:
         """Dequeue the next action. This may sign a record, so do not call it while holding the views' lock."""
@@ -173,6 +187,8 @@ class Checkout:
                 event = on_durable
             case events.Show(screen=events.Green()):
                 event = events.GreenShown()
+            case events.RequestCardPayment(amount_minor=amount_minor, request=request) if amount_minor < 0:
+                self._card_refunds.add(request)
             case _:
                 pass
         if event is not None:
@@ -186,7 +202,7 @@ class Checkout:
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 after = intent.order_after
                 self._receipt += after is not None and after.is_settled
-                return commit_transaction(opened, self._receipt, self.machine.partial)
+                return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
             case events.RecordSale(order=order) | events.RefundInLedger(order=order):

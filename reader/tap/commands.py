@@ -35,6 +35,8 @@ class NewOrder:
 class VoidLastSale:
     """Refund this reader's last sale."""
 
+    cashier: int = 0
+
 
 @dataclass(frozen=True, slots=True)
 class Barrier:

@@ -6,8 +6,10 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, TypeAlias
 
+from mesh.core.cash_rounding import round_cash
 from mesh.core.kinds import Operation
 from mesh.core.online_check import CheckRequest
+from mesh.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
@@ -79,9 +81,11 @@ class Cancel:
 
 @dataclass(frozen=True, slots=True)
 class VoidLast:
-    """Staff void this reader's last sale. `tap_id` is a fresh id for the void."""
+    """Staff void this reader's last sale. `tap_id` is a fresh id for the void, and `begun_ms` is Unix time."""
 
     tap_id: bytes
+    cashier: int = 0
+    begun_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +199,8 @@ class TapNotice(Enum):
     CHARGED_AFTER_ALL = "charged_after_all"
     TOO_MANY_PARTS = "too_many_parts"
     PART_CREDITED = "part_credited"
+    TOP_UP_PAID = "top_up_paid"
+    TOP_UP_WAITS = "top_up_waits"
 
 
 AnyNotice: TypeAlias = TapNotice | PaymentNotice
@@ -226,6 +232,15 @@ class Amber:
     """Detail for the notice's text, such as the basket's note or the reason why a card was declined."""
     order: CheckoutOrder | None = None
     """The whole order, if it already has payments."""
+    is_refund: bool = False
+    """True if the order refunds a sale."""
+    cash_minor: int | None = None
+    """The amount in cash, if rounding changes it."""
+
+    @property
+    def is_paid_by_card(self) -> bool:
+        """True for a top-up or issue for which a bank card has been charged."""
+        return self.order is not None and self.order.top_up is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,7 +270,13 @@ class OrderSettled:
 
     @property
     def change_minor(self) -> int:
-        return max(0, self.tendered_minor - self.order.payments[-1].amount_minor) if self.order.payments else 0
+        """The cash to hand to the guest for the last payment: the change, or all of a refund in cash."""
+        if not self.order.payments:
+            return 0
+        last = self.order.payments[-1]
+        if last.amount_minor < 0:
+            return -last.rounded_minor if last.kind is PaymentMethod.CASH else 0
+        return max(0, round_cash(self.tendered_minor, self.order.cash_increment) - last.rounded_minor)
 
 
 Screen: TypeAlias = Green | Red | Amber | CommandRejected | Balance | OrderSettled

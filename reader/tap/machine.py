@@ -39,11 +39,12 @@ from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from reader.card import BlankWristband, ValidWristband, record_of
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import OPERATIONS, Handover
+from reader.orders.operations import Handover, operation_info
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
-from reader.tap import events, payment_flow, phases
+from reader.payments.top_ups import tap_supplement, with_charge_status
+from reader.tap import events, payment_flow, phases, spent_vouchers
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -89,15 +90,23 @@ _CHARGE_UNKNOWN: Final = _("Whether this order was charged is not known: cancel 
 
 def _needs_confirmation(intent: Intent) -> bool:
     """Return True if goods or cash may have been handed over for this tap."""
-    handover = OPERATIONS[intent.operation].handover
-    return handover is not Handover.NOTHING and intent.amount_minor != 0 and not intent.is_partial_payment
+    if intent.is_partial_payment or intent.is_paid_by_card or intent.amount_minor == 0:
+        return False
+    return operation_info(intent.operation, is_refund=intent.is_refund).handover is not Handover.NOTHING
+
+
+def _commit(state: TapState, intent: Intent, began_us: int, armed: Basket | None, context: TapContext) -> Transition:
+    return commit(state, spent_vouchers.without_spent_vouchers(intent, context), began_us, armed)
 
 
 def start(
-    open_intents: Sequence[OpenIntent], last_sale: CheckoutOrder | None = None, saved: SavedOrder | None = None
+    open_intents: Sequence[OpenIntent],
+    last_sale: CheckoutOrder | None = None,
+    saved: SavedOrder | None = None,
+    context: TapContext | None = None,
 ) -> Transition:
     """Return the initial state for what the previous process left on disk, and the notices to show (rules 4, 5)."""
-    state, restored = payment_flow.restore_order(TapState(Idle(), tuple(open_intents), last_sale, saved))
+    state, restored = payment_flow.restore_order(TapState(Idle(), tuple(open_intents), last_sale, saved), context)
     paid = [Show(order_notice(TapNotice.PAID_BEFORE_RESTART, intent)) for intent in state.committed_intents]
     torn = state.torn_intents
     if torn and payment_flow.may_resume(state, torn[-1]):
@@ -142,7 +151,7 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
         case Writing(intent=intent, slot=slot, began_us=began), events.SlotWritten():
             return replace(state, phase=phases.ReadingBack(intent, began)), (events.ReadBack(slot),)
         case phases.ReadingBack(intent=intent, began_us=began), events.SlotRead(data=data) if data == intent.written:
-            return commit(state, intent, began, None)
+            return _commit(state, intent, began, None, context)
         case (
             (Writing(intent=intent) | phases.ReadingBack(intent=intent)),
             (events.WristbandLost() | events.SlotRead()),
@@ -196,6 +205,10 @@ def _resolve_earlier_tap(state: TapState, armed: Basket | None, read: WristbandR
                 return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
                 return commit(state, intent, read.began_us, still_armed)
+            case False, (TornTapVerdict.NOT_WRITTEN | TornTapVerdict.SPENT_ELSEWHERE) if intent.is_paid_by_card and (
+                deferred := payment_flow.defer_to_saved_order(state, intent)
+            ):
+                return deferred
             case False, TornTapVerdict.NOT_WRITTEN:
                 return abort(state, Aborting(intent, AbortReason.BASKET_CHANGED, armed, read))
             case False, TornTapVerdict.SPENT_ELSEWHERE:
@@ -213,6 +226,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if is_replaced_wristband(basket, presented.card):
         return notify(state, TapNotice.NOT_THE_OLD_ONE, basket)
+    if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
+        return removal
     amount = amount_for(basket, presented)
     record: WristbandRecord | TapRefusal
     if isinstance(amount, TapRefusal):
@@ -237,6 +252,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         document=context.terms.document,
         about=basket.about,
         order=basket.order,
+        supplement=tap_supplement(basket),
     )
     return replace(state, phase=phases.IntentPending(draft, presented.view.is_torn, read.began_us)), (
         events.StoreIntent(draft),
@@ -265,8 +281,8 @@ def _decline(
     if refusal.reason is DeclineReason.CHECK_NEEDED:
         armed = Armed(replace(basket, card=presented.card), context.now_us)
         return replace(state, phase=armed), (*request_check, Show(order_notice(TapNotice.CHECK_NEEDED, basket)))
-    red = _red(presented, basket, refusal, context)
-    if basket.order is None or basket.order.about:
+    red = _red(presented, basket, with_charge_status(refusal, basket), context)
+    if basket.order is None or basket.order.required_method is not None:
         return replace(state, phase=idle_phase(state, context)), (*request_check, Show(red))
     if refusal.reason is DeclineReason.NOT_ENOUGH_BALANCE and isinstance(presented.view, ValidWristband):
         red = replace(red, available_minor=presented.view.record.balance)
@@ -295,9 +311,9 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
         return notify(state, TapNotice.ANOTHER_WRISTBAND, intent)
     match resolve(intent, presented.view):
         case TornTapVerdict.WRITTEN:
-            return commit(state, intent, read.began_us, None)
+            return _commit(state, intent, read.began_us, None, context)
         case TornTapVerdict.MOVED_ON if not _needs_confirmation(intent):
-            return commit(state, intent, read.began_us, None)
+            return _commit(state, intent, read.began_us, None, context)
         case TornTapVerdict.MOVED_ON:
             asking = ConfirmingServed(intent, None, read.began_us)
             return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
@@ -348,6 +364,8 @@ def _on_aborted(state: TapState, phase: Aborting, context: TapContext) -> Transi
     state, armed = payment_flow.on_tap_aborted(state, phase)
     state = close_intent(state, phase.intent, armed, context)[0]  # The ABORT transaction dropped the stored intent.
     screen = _abort_screen(phase)
+    if state.partial is not None and state.partial.is_aborted:
+        return payment_flow.restore_order(state)  # Staff must refund a top-up to the bank card.
     if phase.reason is AbortReason.CANCELLED and state.partial is not None:
         assert isinstance(screen, Amber)
         return payment_flow.on_partial_tap_cancelled(state, screen)
@@ -360,7 +378,7 @@ def _on_aborted(state: TapState, phase: Aborting, context: TapContext) -> Transi
 
 def _abort_screen(phase: Aborting) -> Screen:
     if phase.refusal is not None:
-        return Red(phase.intent.card, _basket_of(phase.intent), phase.refusal)
+        return Red(phase.intent.card, _basket_of(phase.intent), with_charge_status(phase.refusal, phase.intent))
     match phase.reason:
         case AbortReason.CANCELLED:
             return order_notice(TapNotice.CANCELLED, phase.intent, events.PreviousOrder(unfinished=phase.intent))

@@ -1,4 +1,4 @@
-"""Order-level transitions: choosing a payment method, split payments, the card terminal and cancellation.
+"""Order-level transitions: choosing a payment method, split payments and the card terminal.
 
 The tap machine handles one tap at a time and calls this module when a tap affects a larger order.
 
@@ -7,16 +7,17 @@ The tap machine handles one tap at a time and calls this module when a tap affec
    tap or, if it is absent, in the ledger only; a till corrects the wristband later.
 3. A bank card request is never repeated. If the terminal does not report the result, staff read it off the terminal.
    If it reports a charge after staff denied one, staff are warned, however the order was paid since.
-4. A refund returns money to the original payments, last first. Once started it must be completed; an absent
+4. A refund follows :mod:`reader.payments.refunds`. Once money has been returned it must be completed; an absent
    wristband is refunded in the ledger.
 5. A declined order can be paid by another method for a while, and by wristband only once staff re-arm it.
 6. If power fails before a completed sale was displayed, staff must acknowledge it after the restart. The money to
    hand back for a cancelled order is displayed again too.
+7. A top-up by bank card is saved like a partially paid order (:mod:`reader.payments.top_ups`).
+8. Vouchers are checked again until the order is complete (:mod:`reader.tap.spent_vouchers`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
@@ -26,13 +27,30 @@ from mesh.limits import SALE_TENDERS_MAX
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.orders.saved_order import SavedOrder
-from reader.payments import split
-from reader.payments.handler import AwaitTerminal, AwaitWristband, Pay, PaymentContext, PaymentRejected, PendingPayment
+from reader.payments import split, top_ups
+from reader.payments.handler import (
+    AwaitTerminal,
+    AwaitWristband,
+    Pay,
+    PaymentContext,
+    PaymentRejected,
+    PaymentStep,
+    PendingPayment,
+)
 from reader.payments.table import HANDLERS
-from reader.tap import events, phases
+from reader.tap import events, phases, spent_vouchers
 from reader.tap.events import Amber, SaveOrder, Show, TapNotice
 from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Unfinished
-from reader.tap.state import TapContext, TapState, Transition, abort, close_intent, notify, order_notice
+from reader.tap.state import (
+    TapContext,
+    TapState,
+    Transition,
+    abort,
+    close_intent,
+    notify,
+    order_notice,
+    remind_of_partial_order,
+)
 
 
 def handle_payment_event(state: TapState, event: Pay | events.TerminalResult, context: TapContext) -> Transition:
@@ -57,52 +75,79 @@ def _payable_basket(state: TapState) -> Basket | None:
 
 
 def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
-    basket, handler = _payable_basket(state), HANDLERS[request.method]
-    if basket is None or basket.order is None:
+    basket = _payable_basket(state)
+    if basket is None:
         return state, (Show(Amber(TapNotice.NOTHING_TO_PAY)),)
-    order, pending = basket.order, state.pending_payment
-    if order.refunds_due and order.refunds_due[0].kind is not request.method:
-        return notify(state, HANDLERS[order.refunds_due[0].kind].refund_notice, basket)
+    if basket.order is None or basket.order.top_up is not None:
+        return _pay_top_up(state, basket, request, context)
+    order, handler = basket.order, HANDLERS[request.method]
+    if removal := spent_vouchers.remove_spent_vouchers(state, order, context):
+        return removal
+    if order.required_method is None:
+        order = replace(order, refunds_due=())  # The staff's choice overrides a proposed method.
+    elif order.required_method is not request.method:
+        return notify(state, HANDLERS[order.required_method].refund_notice, basket)
     if handler.is_token and not order.refunds_due and order.remaining_minor < 0:
         return notify(state, TapNotice.NOTHING_TO_PAY, basket)
+    pending = state.pending_payment
     earlier = (
         pending.request if pending and pending.is_for(order) and pending.request.method is request.method else None
     )
-    decision = handler.pay(
-        request, order, PaymentContext(context.terms, context.name_of, context.voucher_uses, earlier)
-    )
+    decision = handler.pay(request, order, _payment_context(context, earlier))
+    if isinstance(decision, OrderPayment):
+        return _add_payment(state, order, decision, context, request.amount_minor or 0)
+    return _apply_decision(state, basket, decision, context)
+
+
+def _pay_top_up(state: TapState, basket: Basket, request: Pay, context: TapContext) -> Transition:
+    decision = top_ups.pay_top_up(request, basket, _payment_context(context))
+    if decision is None:
+        return state, (Show(Amber(TapNotice.NOTHING_TO_PAY)),)
+    return _apply_decision(state, basket, decision, context)
+
+
+def _payment_context(context: TapContext, pending: Pay | None = None) -> PaymentContext:
+    return PaymentContext(context.terms, context.device.roles, context.name_of, context.voucher_uses, pending)
+
+
+def _apply_decision(state: TapState, basket: Basket, decision: PaymentStep, context: TapContext) -> Transition:
     match decision:
-        case OrderPayment():
-            return _add_payment(state, order, decision, context, request.amount_minor or 0)
         case PaymentRejected():
             return notify(state, decision.notice, basket, decision.note)
         case PendingPayment():
             return notify(replace(state, pending_payment=decision), decision.notice, basket, decision.note)
-        case AwaitTerminal():
+        case AwaitTerminal(order=order):
             return _request_card_payment(state, order)
         case AwaitWristband(basket=armed):
-            if armed.amount_minor < order.remaining_minor and len(order.payments) + 1 >= SALE_TENDERS_MAX:
-                return notify(state, TapNotice.TOO_MANY_PARTS, next_basket(order))
-            notice = TapNotice.STILL_TO_PAY if order.payments else TapNotice.ARMED
-            return notify(replace(state, phase=Armed(armed, context.now_us)), notice, armed)
+            return _await_wristband(state, armed, context)
+
+
+def _await_wristband(state: TapState, basket: Basket, context: TapContext) -> Transition:
+    order, armed = basket.order, replace(state, phase=Armed(basket, context.now_us))
+    if order is None or not order.payments:
+        return notify(armed, TapNotice.ARMED, basket)
+    if basket.amount_minor < order.remaining_minor and len(order.payments) + 1 >= SALE_TENDERS_MAX:
+        return notify(state, TapNotice.TOO_MANY_PARTS, next_basket(order))
+    return notify(armed, TapNotice.TOP_UP_PAID if basket.is_paid_by_card else TapNotice.STILL_TO_PAY, basket)
 
 
 def _add_payment(
     state: TapState, order: CheckoutOrder, payment: OrderPayment, context: TapContext, tendered_minor: int = 0
 ) -> Transition:
     updated = order.with_payment(payment)
+    if removal := spent_vouchers.remove_spent_vouchers(state, updated, context):
+        return removal
     if updated.is_settled:
         return complete_sale(state, updated, tendered_minor)
-    if len(updated.payments) >= SALE_TENDERS_MAX and not order.about:
+    if len(updated.payments) >= SALE_TENDERS_MAX and not order.refunds_due:
         return notify(state, TapNotice.TOO_MANY_PARTS, next_basket(order))
-    state, effects = _await_rest(state, updated, context)
+    state, effects = await_rest(state, updated, context)
     return state, (SaveOrder(state.partial), *effects)
 
 
-def _await_rest(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
-    basket = next_basket(order)
-    state = replace(state, phase=Armed(basket, context.now_us), partial=SavedOrder(order))
-    return notify(state, TapNotice.STILL_TO_PAY, basket)
+def await_rest(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
+    phase = Armed(next_basket(order), context.now_us)
+    return remind_of_partial_order(replace(state, phase=phase, partial=SavedOrder(order)))
 
 
 def complete_sale(state: TapState, order: CheckoutOrder, tendered_minor: int = 0) -> Transition:
@@ -125,17 +170,18 @@ def on_partial_tap_committed(state: TapState, phase: Committing, context: TapCon
     """Wait for the next payment. There is no green light, because nothing may be served yet."""
     order = phase.intent.order_after
     assert order is not None
-    basket = next_basket(order)
+    basket, saved = next_basket(order), state.partial
+    removal = None if saved is None else spent_vouchers.removal_notice(saved.order, order, context)
     state, _ = close_intent(replace(state, partial=SavedOrder(order)), phase.intent, basket, context)
     displaced = None if phase.armed is None or phase.armed.order == order else phase.armed
-    return state, (Show(order_notice(TapNotice.STILL_TO_PAY, basket, events.PreviousOrder(displaced))),)
+    return state, (Show(removal or order_notice(TapNotice.STILL_TO_PAY, basket, events.PreviousOrder(displaced))),)
 
 
 def on_final_tap_committed(state: TapState, phase: Committing) -> tuple[TapState, Basket | None]:
     """Update the last sale and the partially paid order. Also return the basket to arm after the green light."""
     intent, armed, last_sale = phase.intent, phase.armed, state.last_sale
     saved = split.partial_after_commit(state.partial, intent)
-    if intent.operation is Operation.SALE or intent.order is not None:
+    if intent.operation is Operation.SALE or intent.order_after is not None:
         # Intents stored by early versions have no order.
         order = intent.order or order_for_amount(intent.amount_minor, intent.tap_id, 0)
         last_sale = _last_sale_after(last_sale, order.with_payment(intent.payment))
@@ -165,25 +211,38 @@ def resolve_torn_partial_tap(
     """Handle an earlier partial payment that did reach its wristband. Return None if it should be committed."""
     if intent.operation not in CREDITS:  # The rest was never paid, so nothing was served.
         return abort(state, Aborting(intent, phases.AbortReason.NOT_SERVED, armed, read))
-    if state.partial is not None and not split.belongs_to(state.partial, intent):
-        # The wristband keeps the credit, but the rest of that refund must wait for the current order.
-        return remind_of_unseen_sale(state) or notify(state, TapNotice.FINISH_FIRST, next_basket(state.partial.order))
-    return None
+    return defer_to_saved_order(state, intent)  # The wristband keeps the credit, and the rest of that refund follows.
+
+
+def defer_to_saved_order(state: TapState, intent: Intent) -> Transition | None:
+    """Postpone a torn tap whose order would have to be saved. Return None unless another order is saved already."""
+    if state.partial is None or split.belongs_to(state.partial, intent):
+        return None
+    return remind_of_unseen_sale(state) or remind_of_partial_order(state, TapNotice.FINISH_FIRST)
 
 
 # --- Restart (rule 6) ---
 
 
-def restore_order(state: TapState) -> Transition:
+def restore_order(state: TapState, context: TapContext | None = None) -> Transition:
     saved = state.partial
     if saved is None or saved.order.is_settled:
         return remind_of_unseen_sale(state) or (state, ())
     if saved.is_aborted:
-        return replace(state, partial=None), _announce_aborted_order(saved.order)
+        return replace(state, partial=None), announce_aborted_order(saved.order)
     basket = next_basket(saved.order)
     if saved.at_terminal:
         return notify(replace(state, phase=ConfirmingCharge(basket)), TapNotice.ASK_TERMINAL, basket)
-    return notify(replace(state, phase=Idle(basket)), TapNotice.STILL_TO_PAY, basket)
+    state = replace(state, phase=Idle(basket))
+    # The vouchers of an order with a torn tap are checked when that tap is committed.
+    if context is not None and not any(split.belongs_to(saved, torn) for torn in state.torn_intents):
+        return spent_vouchers.remove_spent_vouchers(state, saved.order, context) or remind_of_partial_order(state)
+    return remind_of_partial_order(state)
+
+
+def announce_aborted_order(order: CheckoutOrder) -> tuple[Show, SaveOrder]:
+    notice = TapNotice.PART_CREDITED if split.wristband_payments(order) else TapNotice.CANCELLED
+    return Show(order_notice(notice, next_basket(order))), SaveOrder(None)
 
 
 def may_resume(state: TapState, torn: Intent) -> bool:
@@ -204,7 +263,7 @@ def acknowledge_sale(state: TapState) -> Transition:
 
 def _show_settled(notice: TapNotice, order: CheckoutOrder) -> Show:
     operation = Operation.SALE if order.total_minor >= 0 else Operation.REFUND
-    return Show(Amber(notice, order.nonce, operation, abs(order.total_minor), order=order))
+    return Show(Amber(notice, order.nonce, operation, abs(order.total_minor), order=order, is_refund=bool(order.about)))
 
 
 # --- Card terminal (rule 3) ---
@@ -227,7 +286,7 @@ def wait_for_terminal(state: TapState) -> Transition:
 def _on_terminal_result(state: TapState, result: events.TerminalResult, context: TapContext) -> Transition:
     assert isinstance(state.phase, AwaitingTerminal | ConfirmingCharge)
     basket, request, order = state.phase.basket, state.phase.request, state.phase.basket.order
-    assert order is not None, "only sales and their refunds reach the terminal"
+    assert order is not None, "every card payment has an order"
     match result:
         case events.CardCharged(reference=reference):
             payment = OrderPayment(PaymentMethod.CARD, order.due_minor, reference)
@@ -235,50 +294,7 @@ def _on_terminal_result(state: TapState, result: events.TerminalResult, context:
         case events.CardNotCharged(reason=reason):
             saved = SavedOrder(order) if order.payments else None
             notice = replace(order_notice(TapNotice.CARD_NOT_CHARGED, basket), note=reason)
-            return replace(state, phase=Idle(basket, context.now_us), partial=saved), (SaveOrder(saved), Show(notice))
+            unpaid = basket if order.top_up is None else top_ups.unpaid_top_up(order)
+            return replace(state, phase=Idle(unpaid, context.now_us), partial=saved), (SaveOrder(saved), Show(notice))
         case events.CardResultUnknown():
             return notify(replace(state, phase=ConfirmingCharge(basket, request)), TapNotice.ASK_TERMINAL, basket)
-
-
-# --- Cancellation (rules 2 and 4) ---
-
-
-def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
-    """Ask for the wristbands that paid. On a second `cancel`, refund them in the ledger instead."""
-    assert state.partial is not None
-    order, phase = state.partial.order, state.phase
-    if any(payment.amount_minor < 0 for payment in order.payments):
-        return _continue_refund_in_ledger(state, order, context)
-    taps = split.wristband_payments(order)
-    is_voiding = isinstance(phase, Armed) and phase.basket.operation is Operation.VOID and phase.basket.order is None
-    if taps and not is_voiding:
-        basket = split.void_basket(order)
-        return notify(replace(state, phase=Armed(basket, context.now_us)), TapNotice.VOID_ARMED, basket)
-    state, torn_voids = _remove_torn_voids(replace(state, phase=Idle(), partial=None), taps)
-    return state, (events.AbortOrder(order, torn_voids), *_announce_aborted_order(order))
-
-
-def _announce_aborted_order(order: CheckoutOrder) -> tuple[Show, SaveOrder]:
-    notice = TapNotice.PART_CREDITED if split.wristband_payments(order) else TapNotice.CANCELLED
-    return Show(order_notice(notice, next_basket(order))), SaveOrder(None)
-
-
-def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
-    """Skip an absent wristband, so that a started refund does not wait for a guest who may never return."""
-    due = order.refunds_due[0] if order.refunds_due else None
-    if due is None or not due.written_hash or not isinstance(state.phase, Armed):
-        return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
-    updated = order.with_payment(due)
-    state, torn_voids = _remove_torn_voids(state, [due])
-    refund = events.RefundInLedger(updated, torn_voids), Show(order_notice(TapNotice.CREDITED, next_basket(order)))
-    state, effects = complete_sale(state, updated) if updated.is_settled else _await_rest(state, updated, context)
-    # RefundInLedger writes the SALE entry in its own transaction.
-    return state, (*refund, *(effect for effect in effects if not isinstance(effect, events.RecordSale)))
-
-
-def _remove_torn_voids(state: TapState, payments: Sequence[OrderPayment]) -> tuple[TapState, tuple[Intent, ...]]:
-    """Remove and return the uncommitted intents that tried to void these payments."""
-    tap_ids = {payment.reference for payment in payments}
-    voids = tuple(intent for intent in state.torn_intents if intent.about in tap_ids)
-    remaining = tuple(opened for opened in state.open_intents if opened.intent not in voids)
-    return replace(state, open_intents=remaining), voids

@@ -8,7 +8,7 @@ from mesh.core.kinds import Operation
 from mesh.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.payments.refunds import plan_refund
-from reader.tap import events, payment_flow, phases
+from reader.tap import cancellation, events, payment_flow, phases, spent_vouchers
 from reader.tap.events import Amber, PreviousOrder, Show, TapNotice
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import (
@@ -22,6 +22,7 @@ from reader.tap.state import (
     idle_phase,
     notify,
     order_notice,
+    remind_of_partial_order,
 )
 
 
@@ -35,14 +36,14 @@ def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapCo
     if reminder is not None and not isinstance(event, events.OrderTimedOut):
         return payment_flow.acknowledge_sale(state) if isinstance(event, events.Served) else reminder
     if state.partial is not None and isinstance(event, events.Arm | events.VoidLast | events.InvalidCommand):
-        return notify(state, TapNotice.FINISH_FIRST, next_basket(state.partial.order))
+        return remind_of_partial_order(state, TapNotice.FINISH_FIRST)
     match event:
         case events.Arm(basket=basket):
-            return _arm(state, basket, context)
+            return _arm(state, basket.with_cash_increment(context.cash_increment), context)
         case events.Cancel():
             return _cancel(state, context)
-        case events.VoidLast(tap_id=tap_id):
-            return _void_last(state, tap_id, context)
+        case events.VoidLast():
+            return _void_last(state, event, context)
         case events.Served() | events.NotServed():
             return _on_confirmation(state, event, context)
         case events.InvalidCommand(reason=reason):
@@ -50,7 +51,9 @@ def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapCo
         case events.OrderTimedOut():
             if isinstance(state.phase, Armed) and state.partial is None:
                 return _end_order(state, TapNotice.WAITED_TOO_LONG)
-            return replace(state, phase=idle_phase(state, context)), ()
+            idle = replace(state, phase=idle_phase(state, context))
+            is_top_up = isinstance(state.phase, Armed) and state.phase.basket.is_paid_by_card
+            return remind_of_partial_order(idle) if is_top_up else (idle, ())
 
 
 def _previous_order(state: TapState) -> PreviousOrder:
@@ -102,15 +105,13 @@ def _end_order(state: TapState, notice: TapNotice) -> Transition:
 def _cancel(state: TapState, context: TapContext) -> Transition:
     match state.phase:
         case Armed() | Idle() if state.partial is not None:
-            return payment_flow.cancel_partial_order(state, context)
+            return cancellation.cancel_partial_order(state, context)
         case Idle(unpaid=Basket() as basket):
             return notify(replace(state, phase=Idle()), TapNotice.CANCELLED, basket)
         case Armed():
             return _end_order(state, TapNotice.CANCELLED)
-        case Unfinished(intent=intent) if intent.operation in CREDITS:
-            # Aborting a torn credit could leave unpaid money on the wristband. The intent stays open until the
-            # wristband returns (rules 3 and 6), and other guests are served meanwhile.
-            return notify(replace(state, phase=idle_phase(state, context)), TapNotice.NOT_WITHOUT_WRISTBAND, intent)
+        case Unfinished(intent=intent) if intent.operation in CREDITS and not _is_rest_of_refund(intent):
+            return cancellation.cancel_torn_credit(state, intent, context)
         case Unfinished(intent=intent):
             return abort(state, Aborting(intent, AbortReason.CANCELLED))
         case ConfirmingServed(intent=intent, armed=armed):
@@ -119,14 +120,19 @@ def _cancel(state: TapState, context: TapContext) -> Transition:
             return state, (Show(Amber(TapNotice.NOTHING_TO_CANCEL)),)
 
 
-def _void_last(state: TapState, tap_id: bytes, context: TapContext) -> Transition:
+def _is_rest_of_refund(intent: Intent) -> bool:
+    """Return True for the uncovered rest of a started refund. Its tap is aborted, so that another method can pay it."""
+    return intent.operation is Operation.REFUND and intent.order is not None and bool(intent.order.payments)
+
+
+def _void_last(state: TapState, void: events.VoidLast, context: TapContext) -> Transition:
     """Arm a refund of the last sale (rule 8). If an order is still armed, cancel that order instead."""
     match state.phase:
         case Unfinished(intent=intent):
             return notify(state, TapNotice.HOLD_AGAIN, intent)
         case ConfirmingServed(intent=intent):
             return notify(state, TapNotice.ASK_SERVED, intent)
-        case Armed(basket=basket) if basket.operation is Operation.VOID or basket.refund_method is not None:
+        case Armed(basket=basket) if basket.operation is Operation.VOID or basket.is_refund:
             return state, (Show(armed_notice(basket, default=TapNotice.VOID_ARMED)),)
         case Armed():
             return _end_order(state, TapNotice.CANCELLED)
@@ -135,7 +141,10 @@ def _void_last(state: TapState, tap_id: bytes, context: TapContext) -> Transitio
     sale = state.last_sale
     if sale is None:
         return state, (Show(Amber(TapNotice.NOTHING_TO_VOID)),)
-    basket = next_basket(plan_refund(sale, tap_id))
+    refund = plan_refund(sale, void.tap_id, cashier=void.cashier, begun_ms=void.begun_ms)
+    if refund.is_settled:
+        return payment_flow.complete_sale(state, refund)
+    basket = next_basket(refund).with_cash_increment(context.cash_increment)
     after = replace(state, phase=Armed(basket, context.now_us))
     effects: list[events.Effect] = []
     tap_ids = {part.reference for part in sale.payments}
@@ -151,7 +160,9 @@ def _on_confirmation(state: TapState, answer: events.Served | events.NotServed, 
     if isinstance(state.phase, ConfirmingServed):
         phase = state.phase
         if isinstance(answer, events.Served):
-            return commit(state, phase.intent, context.now_us, phase.armed)
+            return commit(
+                state, spent_vouchers.without_spent_vouchers(phase.intent, context), context.now_us, phase.armed
+            )
         return abort(state, Aborting(phase.intent, AbortReason.NOT_SERVED, phase.armed))
     paid = state.committed_intents
     if isinstance(answer, events.NotServed) or not paid:

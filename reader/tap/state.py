@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
+from mesh.core.cash_rounding import NO_ROUNDING
+from mesh.core.kinds import Operation
 from mesh.views.register.vouchers import Redemption
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder
@@ -67,6 +69,10 @@ class TapContext:
     storage_obstacle: Callable[[], str | None] = lambda: None
     voucher_uses: Callable[[bytes], Sequence[Redemption]] = lambda number: ()
 
+    @property
+    def cash_increment(self) -> int:
+        return NO_ROUNDING if self.terms is None else self.terms.cash_rounding_minor
+
 
 Transition: TypeAlias = tuple[TapState, tuple[events.Effect, ...]]
 
@@ -87,7 +93,7 @@ def close_intent(state: TapState, intent: Intent, armed: Basket | None, context:
 
 def idle_phase(state: TapState, context: TapContext) -> Idle:
     """Return the idle phase, with a partially paid order still payable."""
-    if state.partial is None or state.partial.order.is_settled:
+    if state.partial is None or state.partial.is_aborted or state.partial.order.is_settled:
         return Idle()
     return Idle(next_basket(state.partial.order), context.now_us)
 
@@ -95,17 +101,31 @@ def idle_phase(state: TapState, context: TapContext) -> Idle:
 def armed_notice(
     basket: Basket, previous: PreviousOrder = NO_PREVIOUS_ORDER, default: TapNotice = TapNotice.ARMED
 ) -> Amber:
-    notice = default if basket.refund_method is None else HANDLERS[basket.refund_method].refund_notice
-    return order_notice(notice, basket, previous)
+    if basket.refund_method is None:
+        return order_notice(default, basket, previous)
+    handler = HANDLERS[basket.refund_method]
+    notice = handler.repayment_notice if basket.operation is Operation.SALE else handler.refund_notice
+    return order_notice(notice or default, basket, previous)
 
 
 def order_notice(notice: AnyNotice, tap: Basket | Intent, previous: PreviousOrder = NO_PREVIOUS_ORDER) -> Amber:
     note = tap.note if isinstance(tap, Basket) and notice is TapNotice.ARMED else ""
     order = tap.order if tap.order is not None and tap.order.payments else None
-    return Amber(notice, tap.tap_id, tap.operation, tap.amount_minor, previous, note, order)
+    return Amber(
+        notice, tap.tap_id, tap.operation, tap.amount_minor, previous, note, order, tap.is_refund, tap.cash_minor
+    )
 
 
 def notify(state: TapState, notice: AnyNotice, tap: Basket | Intent, note: str = "") -> Transition:
     """Return a transition to `state` whose only effect is to show a notice about `tap`."""
     screen = order_notice(notice, tap)
     return state, (events.Show(replace(screen, note=note) if note else screen),)
+
+
+def remind_of_partial_order(state: TapState, notice: TapNotice = TapNotice.STILL_TO_PAY) -> Transition:
+    """Show how to continue the saved order. A top-up has its own notices, because nothing is left to pay."""
+    assert state.partial is not None
+    basket = next_basket(state.partial.order)
+    if basket.is_paid_by_card:
+        notice = TapNotice.TOP_UP_WAITS if isinstance(state.phase, Idle) else TapNotice.TOP_UP_PAID
+    return notify(state, notice, basket)

@@ -149,6 +149,7 @@ def _terms(config: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
         config.digest,
         config.stated,
         card_mac_key=card_mac_key,
+        cash_rounding_minor=config.cash_rounding_minor,
     )
 
 

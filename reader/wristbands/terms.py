@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import Currency
 from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 
@@ -21,6 +22,7 @@ class VenueTerms:
     stated: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
     """The 16-byte MAC key for small chips and vouchers, if the venue has one and it has arrived."""
+    cash_rounding_minor: int = NO_ROUNDING
 
     @property
     def limits(self) -> OfflineLimits:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from reader.payments import voucher
+from reader.payments import cash, top_ups, voucher
 from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS
 from reader.tap.events import AnyNotice, TapNotice
@@ -15,7 +15,13 @@ from tests.counter import Chip, Counter, World, greens, reds
 ALL_NOTICES: Final[tuple[AnyNotice, ...]] = (
     *TapNotice,
     *dict.fromkeys(handler.refund_notice for handler in HANDLERS.values()),
-    *(value for value in vars(voucher).values() if isinstance(value, PaymentNotice)),
+    *filter(None, (handler.repayment_notice for handler in HANDLERS.values())),
+    *(
+        value
+        for module in (cash, top_ups, voucher)
+        for value in vars(module).values()
+        if isinstance(value, PaymentNotice)
+    ),
 )
 SCENARIOS: Final[list[Callable[[World, Counter], None]]] = []
 

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from automerge._automerge import Transaction
 from automerge.core import ROOT, Document, ObjType, ScalarType
 
+from mesh.core.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.core.device_name import plain_name
 from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
@@ -76,6 +77,7 @@ class ConfigFields:
     rules: int = RULES_INITIAL
     card_key_id: bytes | None = None
     fiscal: FiscalCountry | None = None
+    cash_rounding_minor: int = NO_ROUNDING
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +98,7 @@ class ConfigEdit:
     card_key_id: bytes | None = None
     fiscal: str | None = None
     """A country of :class:`FiscalCountry`, or :data:`NO_FISCAL`."""
+    cash_rounding_minor: int | None = None
 
 
 class _Field(NamedTuple):
@@ -129,6 +132,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     "card_key_id": _bytes_field(CARD_MAC_KEY_BYTES),
     # Any value is accepted, so that a country added by a later release does not invalidate the configuration.
     "fiscal": _Field(ScalarType.Str, lambda value: True),
+    "cash_rounding_minor": _int_field(NO_ROUNDING, INCREMENT_MINOR_MAX),
 }
 """The scalar fields, in the order in which a change writes them.
 
@@ -204,6 +208,7 @@ def make_initial_change(actor: bytes, fields: ConfigFields) -> bytes:
     values = {key: getattr(fields, key) for key in _FIELDS if key not in BOUNDS}
     values["rules"] = None if fields.rules == RULES_INITIAL else fields.rules
     values["fiscal"] = None if fields.fiscal is None else fields.fiscal.value
+    values["cash_rounding_minor"] = None if fields.cash_rounding_minor == NO_ROUNDING else fields.cash_rounding_minor
     return make_change((), actor, ConfigEdit(zones_added=fields.zones, limits=fields.limits, **values))
 
 

@@ -17,6 +17,7 @@ import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
@@ -58,6 +59,8 @@ class VenueConfig:
     """The id of the MAC key for small chips, which selling devices receive in CARD_KEY entries."""
     fiscal: FiscalCountry | None = None
     """The country to whose fiscal API sales are reported; None if there is none, or this release does not know it."""
+    cash_rounding_minor: int = NO_ROUNDING
+    """The increment to which registers round cash. Earlier releases ignore it."""
 
     @property
     def takes_small_chips(self) -> bool:

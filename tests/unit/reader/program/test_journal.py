@@ -104,7 +104,7 @@ async def test_receipt_numbers_and_lines_continue_across_restarts_and_voids(dire
                 last = intent.order_after
                 work = checkout.commit_transaction(OpenIntent(intent, False), receipt)
                 journal.commit(work)
-                sales.append(decode_sale(work.entries[1].body))
+                sales.append(decode_sale(work.entries[-1].body))
             journal.publish()
 
     await run_reader(Operation.SALE, Operation.SALE)

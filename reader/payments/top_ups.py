@@ -1,0 +1,82 @@
+"""Payment for top-ups and issues, and the SUPPLEMENT entry of a tap that moves cash.
+
+A top-up is paid in cash unless staff choose `card` before the tap. It then becomes a saved order, like a partially paid
+sale, so that no timeout, decline or power cut loses the charge. Its tap or `cancel` ends it. It has no SALE entry.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from mesh.core.cash_rounding import round_cash
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.supplement import Supplement
+from mesh.entries.tap_validation import REQUIRED_ROLE
+from mesh.messages import _
+from mesh.views.wristbands.caps import ZERO_TOTALS, first_exceeded_cap
+from reader.messages import type_or_touch
+from reader.orders.intent import Basket, Intent
+from reader.orders.operations import CASH_DIRECTIONS, TOP_UPS
+from reader.orders.order import CheckoutOrder, order_for_amount
+from reader.payments import handler
+from reader.wristbands.authorisation import TapRefusal
+
+ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
+NOT_POSSIBLE: Final = handler.PaymentNotice(
+    "top_up_not_possible",
+    _("NOT CHARGED"),
+    _("Your card was not charged."),
+    _("This device may not put {amount} on a wristband, so the card was not charged. Cancel the top-up."),
+    is_decline=True,
+)
+
+
+def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentContext) -> handler.PaymentStep | None:
+    """Decide on a payment for a basket that is not a sale or a refund. Return None if it does not apply."""
+    if basket.operation not in TOP_UPS or not basket.amount_minor:
+        return None
+    if basket.is_paid_by_card:
+        return handler.AwaitWristband(basket)
+    match request:
+        case handler.Pay(PaymentMethod.CARD) if not _is_possible(basket, context):
+            return handler.PaymentRejected(NOT_POSSIBLE)
+        case handler.Pay(PaymentMethod.CARD):
+            order = order_for_amount(basket.amount_minor, basket.tap_id, 0, basket.cashier)
+            return handler.AwaitTerminal(replace(order, top_up=basket.operation, cash_increment=basket.cash_increment))
+        case handler.Pay(PaymentMethod.CASH | PaymentMethod.WRISTBAND, amount_minor=None):
+            return handler.AwaitWristband(basket)
+        case _:
+            return None
+
+
+def _is_possible(basket: Basket, context: handler.PaymentContext) -> bool:
+    """Return False if this device would decline the top-up on every wristband."""
+    if context.terms is None or REQUIRED_ROLE[basket.operation] not in context.roles:
+        return False
+    return first_exceeded_cap(basket.operation, basket.amount_minor, ZERO_TOTALS, context.terms.caps) is None
+
+
+def unpaid_top_up(order: CheckoutOrder) -> Basket:
+    """Return the basket from which a top-up's order was made, because the card was not charged."""
+    assert order.top_up is not None
+    cashier, increment = order.content.cashier, order.cash_increment
+    return Basket(order.top_up, order.total_minor, order.nonce, cashier=cashier, cash_increment=increment)
+
+
+def with_charge_status(refusal: TapRefusal, tap: Basket | Intent) -> TapRefusal:
+    """Correct a decline's "Nothing was charged" if a bank card has paid for the tap."""
+    if not tap.is_paid_by_card:
+        return refusal
+    status = _("The card was charged: {choose} to try again, or cancel and refund the card.")
+    attendee = _("Your card payment is not lost. One moment, please.")
+    return replace(refusal, attendee=attendee, charge_status=status.format(choose=ARM_AGAIN))
+
+
+def tap_supplement(basket: Basket) -> Supplement | None:
+    """Return the supplement for the basket's tap, or None if the TAP entry says everything."""
+    if basket.order is not None and basket.is_paid_by_card:
+        return Supplement(basket.order.content.cashier, PaymentMethod.CARD, basket.order.payments[0].reference)
+    cash_minor = CASH_DIRECTIONS.get(basket.operation, 0) * basket.amount_minor
+    rounding_minor = round_cash(cash_minor, basket.cash_increment) - cash_minor
+    return Supplement(basket.cashier, rounding_minor=rounding_minor) if rounding_minor else None

@@ -1,0 +1,64 @@
+"""Cancellation of a partially paid order or a started refund: rules 2 and 4 of :mod:`reader.tap.payment_flow`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from mesh.core.kinds import Operation
+from reader.orders.intent import Intent, next_basket
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments import split
+from reader.tap import events
+from reader.tap.events import Show, TapNotice
+from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale
+from reader.tap.phases import Armed, Idle
+from reader.tap.state import TapContext, TapState, Transition, idle_phase, notify, order_notice
+
+
+def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> Transition:
+    """Stop waiting for the wristband of a torn credit, and serve other guests meanwhile.
+
+    Aborting it could leave unpaid money on the wristband, so the intent stays open until the wristband returns.
+    """
+    release: tuple[events.Effect, ...] = ()
+    if intent.is_paid_by_card:  # The intent has the payment too, so the order need not block the register.
+        state, release = replace(state, partial=None), (events.SaveOrder(None),)
+    notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
+    return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
+
+
+def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
+    """Ask for the wristbands that paid. On a second `cancel`, refund them in the ledger instead."""
+    assert state.partial is not None
+    order, phase = state.partial.order, state.phase
+    if any(payment.amount_minor < 0 for payment in order.payments):
+        return _continue_refund_in_ledger(state, order, context)
+    taps = split.wristband_payments(order)
+    is_voiding = isinstance(phase, Armed) and phase.basket.operation is Operation.VOID and phase.basket.order is None
+    if taps and not is_voiding:
+        basket = split.void_basket(order)
+        return notify(replace(state, phase=Armed(basket, context.now_us)), TapNotice.VOID_ARMED, basket)
+    state, torn_voids = _remove_torn_voids(replace(state, phase=Idle(), partial=None), taps)
+    return state, (events.AbortOrder(order, torn_voids), *announce_aborted_order(order))
+
+
+def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
+    """Skip an absent wristband, so that a started refund does not wait for a guest who may never return."""
+    due = order.refunds_due[0] if order.refunds_due else None
+    if due is None or not due.written_hash or not isinstance(state.phase, Armed):
+        return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
+    updated = order.with_payment(due)
+    state, torn_voids = _remove_torn_voids(state, [due])
+    refund = events.RefundInLedger(updated, torn_voids), Show(order_notice(TapNotice.CREDITED, next_basket(order)))
+    state, effects = complete_sale(state, updated) if updated.is_settled else await_rest(state, updated, context)
+    # RefundInLedger writes the SALE entry in its own transaction.
+    return state, (*refund, *(effect for effect in effects if not isinstance(effect, events.RecordSale)))
+
+
+def _remove_torn_voids(state: TapState, payments: Sequence[OrderPayment]) -> tuple[TapState, tuple[Intent, ...]]:
+    """Remove and return the uncommitted intents that tried to void these payments."""
+    tap_ids = {payment.reference for payment in payments}
+    voids = tuple(intent for intent in state.torn_intents if intent.about in tap_ids)
+    remaining = tuple(opened for opened in state.open_intents if opened.intent not in voids)
+    return replace(state, open_intents=remaining), voids
