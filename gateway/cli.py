@@ -11,13 +11,13 @@ from typing import Final
 
 import click
 
+from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
-from gateway.backends.outbox import rewind_cursors
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.manager import open_upstreams
 from gateway.forwarding.service import UpstreamReporter, report_status
-from gateway.upstreams.addresses import AnyAddress, parse_upstreams
+from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
@@ -78,18 +78,17 @@ def secret(directory: Path) -> None:
 
 @gateway.command("dead-letters")
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object per tap.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object per tap or sale.")
 def dead_letters(directory: Path, as_json: bool) -> None:
-    """List the taps that backends reject or fail on, with each error.
+    """List the taps and sales that backends reject or fail on, with each error.
 
-    The device retries them while its program runs. A tap leaves the list when its backend accepts it.
+    The device retries them while its program runs. Each leaves the list when its backend accepts it.
     """
     with exit_on_error():
         load_identity(directory)
         letters = read_dead_letters(directory / LOCAL_LEDGER_FILE)
     for letter in letters:
-        text = f"tap {letter.tap}, wristband {letter.wristband}: {letter.reason}"
-        echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else text)
+        echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else str(letter))
     if not letters and not as_json:
         echo("No dead letters.")
 
@@ -101,10 +100,10 @@ def dead_letters(directory: Path, as_json: bool) -> None:
     "--since",
     type=click.DateTime(SINCE_FORMATS),
     metavar="'DATE HH:MM'",
-    help="Resend the taps delivered since this time [default: all].",
+    help="Resend the events delivered since this time [default: all].",
 )
 def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) -> None:
-    """Resend taps to backends, for example after a backend was restored from a backup.
+    """Resend taps and sales to backends, for example after a backend was restored from a backup.
 
     Resending is idempotent. The forwarding program does the work and may keep running. To resend to a settlement
     service, type 'resend' in the running gateway instead.
@@ -113,6 +112,7 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
         addresses = parse_upstreams(upstreams)
         if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
             raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' where its gateway runs")
-        since_s, scope = (0.0, "everything") if since is None else (since.timestamp(), f"taps since {since}")
-        for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, [str(address) for address in addresses], since_s):
+        since_s, scope = (0.0, "everything") if since is None else (since.timestamp(), f"events since {since}")
+        names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
+        for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, names, since_s):
             echo(f"{scope} will be resent to {backend} as soon as this device's program runs")

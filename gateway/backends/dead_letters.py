@@ -1,4 +1,4 @@
-"""The dead-letter list for operators: taps that a backend rejects or fails on while it accepts others."""
+"""The dead-letter list for operators: taps and sales that a backend rejects or fails on while it accepts others."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from gateway.upstreams.addresses import display_name
 from mesh.errors import StorageError
 from mesh.redaction import redact
 
-_LIST: Final = "SELECT address, name, card, answer FROM refused JOIN worth USING (name) ORDER BY address, change"
+_TAPS: Final = "SELECT address, name, card, answer FROM refused JOIN worth USING (name) ORDER BY address, change"
+_SALES: Final = "SELECT address, name, answer FROM refused JOIN sale USING (name) ORDER BY address, change"
+_HAS_SALES: Final = "SELECT 1 FROM sqlite_schema WHERE name = 'sale'"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,18 +28,33 @@ class DeadLetter:
     wristband: str
     reason: str
 
+    def __str__(self) -> str:
+        return f"tap {self.tap}, wristband {self.wristband}: {self.reason}"
 
-def read_dead_letters(path: Path) -> list[DeadLetter]:
+
+@dataclass(frozen=True, slots=True)
+class SaleDeadLetter:
+    """An undelivered sale, with the backend's error."""
+
+    upstream: str
+    sale: str
+    reason: str
+
+    def __str__(self) -> str:
+        return f"sale {self.sale}: {self.reason}"
+
+
+def read_dead_letters(path: Path) -> list[DeadLetter | SaleDeadLetter]:
     """Return the dead letters of all backends from the file at `path`, which a running program may have open."""
     if not path.exists():
         return []
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as db:
             db.set_busy_timeout(BUSY_MS)
-            rows = select(db, _LIST)
+            taps, sales = select(db, _TAPS), select(db, _SALES) if select(db, _HAS_SALES) else []
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be read ({error})") from error
     return [
-        DeadLetter(display_name(key), tap.hex(), wristband.hex(), redact(reason))
-        for key, tap, wristband, reason in rows
+        *(DeadLetter(display_name(key), tap.hex(), card.hex(), redact(reason)) for key, tap, card, reason in taps),
+        *(SaleDeadLetter(display_name(key), sale.hex(), redact(reason)) for key, sale, reason in sales),
     ]

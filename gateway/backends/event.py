@@ -1,4 +1,4 @@
-"""The events that backends receive. docs/BACKENDS.md defines the fields. No I/O.
+"""The tap events that backends receive. docs/BACKENDS.md defines the fields. No I/O.
 
 `amount` is the tap's contribution to `account`, positive for sales made and cash received. The other side of the
 posting, `against`, is the wristband or suspense. Summing an account over all taps gives the ledger's total.
@@ -6,9 +6,7 @@ posting, `against`, is the wristband or suspense. Summing an account over all ta
 
 from __future__ import annotations
 
-import json
 from base64 import b64encode
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -20,9 +18,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY
-from mesh.views.config.document import VenueConfig
 
-VERSION: Final = 1
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS_MAX: Final = int((datetime(9999, 12, 31, tzinfo=UTC) - _EPOCH).total_seconds()) * 1000
 _TYPES: Final = {
@@ -71,9 +67,13 @@ class BackendEvent:
     reason: str | None
     entry: bytes
 
+    @property
+    def key(self) -> str:
+        """The id under which a backend keeps the highest revision."""
+        return self.tap
+
     def to_json(self) -> dict[str, object]:
         """Return the JSON object, omitting fields that are None."""
-        milliseconds = self.time.isoformat(timespec="milliseconds").removesuffix("+00:00")
         fields = {
             "id": f"{self.tap}.{self.revision}",
             "tap": self.tap,
@@ -83,7 +83,7 @@ class BackendEvent:
             "against": self.against,
             "amount": self.amount,
             "bar": self.bar,
-            "time": f"{milliseconds}Z",
+            "time": format_time(self.time),
             "wristband": self.wristband,
             "log": self.log,
             "seq": self.seq,
@@ -108,7 +108,7 @@ def build_event(posted: PostedAmount, data: bytes, log: LedgerLog) -> BackendEve
         against=_ACCOUNTS[posted.holder],
         amount=-posted.debit_minor if posted.account is Account.VENUE_SALES else posted.debit_minor,
         bar="" if posted.operation == LOSS else log.certificate.name,
-        time=_EPOCH + timedelta(milliseconds=min(entry.time_ms, _MS_MAX)),
+        time=event_time(entry.time_ms),
         wristband=posted.wristband.hex(),
         log=log.log_id.hex(),
         seq=posted.seq,
@@ -118,15 +118,10 @@ def build_event(posted: PostedAmount, data: bytes, log: LedgerLog) -> BackendEve
     )
 
 
-def encode_events(config: VenueConfig, events: Sequence[BackendEvent], nonce: int = 0) -> bytes:
-    """Encode a webhook request body. A nonzero `nonce` changes the bytes without changing the events."""
-    batch: dict[str, object] = {
-        "version": VERSION,
-        "venue": config.name,
-        "currency": config.currency.code,
-        "decimals": config.currency.exponent,
-    }
-    if nonce:
-        batch["cut"] = nonce
-    batch["events"] = [event.to_json() for event in events]
-    return json.dumps(batch, ensure_ascii=False, separators=(",", ":")).encode()
+def event_time(time_ms: int) -> datetime:
+    """Convert an entry's timestamp, limited to the years that a `datetime` can represent."""
+    return _EPOCH + timedelta(milliseconds=min(time_ms, _MS_MAX))
+
+
+def format_time(time: datetime) -> str:
+    return time.isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"

@@ -42,7 +42,7 @@ class LedgerUpdater:
         self._yield_to_tap = yield_to_tap
         self._in_thread = in_thread
         self._limiter = trio.CapacityLimiter(1)
-        self._new_entries = trio.Event()
+        self._changed = trio.Event()
 
     async def use(self, work: Callable[[LocalLedger], _Result]) -> _Result:
         """Run `work` in the ledger's thread, after any tap in progress has finished."""
@@ -53,7 +53,7 @@ class LedgerUpdater:
         return HeadsResponse(self._ledger.epoch, tuple(await self.use(lambda ledger: ledger.heads())))
 
     async def count_unposted(self) -> int:
-        """Count the device's money entries that are not posted yet. Any of them may be a tap."""
+        """Count the device's money entries that are not posted yet. Any of them may be a tap or a sale."""
         comparison = Forwarder(Random())
         comparison.compared(await self.heads())
         return sum(missing.entries for missing in comparison.missing(self._money_heads(), trio.current_time()))
@@ -61,8 +61,12 @@ class LedgerUpdater:
     async def post_runs(self, runs: Sequence[OfferedBatch]) -> UploadResponse:
         """Post batches of entries, `SLICE_ENTRIES` at a time."""
         results = [await self._post_batch(batch) for batch in runs]
-        self._new_entries.set()
+        self._wake_tasks()
         return UploadResponse(self._ledger.epoch, tuple(results), ())
+
+    def _wake_tasks(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
 
     async def _post_batch(self, batch: OfferedBatch) -> BatchResult:
         entries = split_batch(batch.count, batch.blob)
@@ -89,14 +93,23 @@ class LedgerUpdater:
     async def verify_signatures(self) -> None:
         """Verify posted entries until cancelled. A bad signature makes its log untrusted and requeues its taps."""
         while True:
-            self._new_entries = trio.Event()
+            changed = self._changed
             work = await self.use(lambda ledger: ledger.next_unverified(SLICE_ENTRIES))
             if work is None:
-                await self._new_entries.wait()
+                await changed.wait()
                 continue
             await self._yield_to_tap()
             bad = await self._in_thread(partial(find_bad_signatures, work.first_seq, work.entries, work.log_key))
             await self.use(partial(LocalLedger.mark_verified, work=work, bad_seqs=bad))
+            if bad:
+                self._wake_tasks()
+
+    async def queue_sales(self) -> None:
+        """Keep the outbox of sales up to date with the posted entries, until cancelled."""
+        while True:
+            changed = self._changed
+            if not await self.use(lambda ledger: ledger.sales.update(SLICE_ENTRIES)):
+                await changed.wait()
 
 
 @asynccontextmanager

@@ -1,4 +1,4 @@
-"""The ledger that a device keeps for its backends, with an outbox of changed taps.
+"""The ledger that a device keeps for its backends, with outboxes of changed taps and sales.
 
 Reusing the settlement service's ledger code guarantees that a backend's totals match the service's. All backends of a
 device share one file. The file is disposable: if it is lost, the logs are posted and delivered again.
@@ -9,14 +9,19 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from gateway.backends.event import BackendEvent, build_event
+from gateway.backends.cursors import Change
+from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
+from gateway.backends.sale_event import AnyEvent
+from gateway.backends.sale_outbox import SaleChange, SaleOutbox
 from gateway.settlement.database import open_read_only, select
 from gateway.settlement.rebuild import POSTING_RULES_VERSION
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.upstreams.addresses import is_sales_key
 from mesh.core.certificate import VenueRoot
 from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
@@ -32,8 +37,8 @@ class OutboxPage:
 
     since: int
     """The backend's cursor when the page was read, or `NO_CURSOR` if delivery must not advance it."""
-    changes: Sequence[OutboxChange] = ()
-    events: Sequence[BackendEvent] = ()
+    changes: Sequence[Change] = ()
+    events: Sequence[AnyEvent] = ()
     document: VenueConfig | None = None
     """The venue configuration. While it is None the currency is unknown, so the page is empty."""
 
@@ -48,35 +53,51 @@ class LocalLedger(SqliteLedger):
         self.outbox = BackendOutbox(self._db)
         self._accounts.on_posted = self._enqueue_changes
 
+    @cached_property
+    def sales(self) -> SaleOutbox:
+        """The outbox of sales. Its tables are created when a backend first asks for sales."""
+        return SaleOutbox(self._db, self._rows, self._logs)
+
+    def outbox_of(self, address: str) -> BackendOutbox | SaleOutbox:
+        """Return the outbox in which a backend has this key."""
+        return self.sales if is_sales_key(address) else self.outbox
+
     def next_page(self, address: str, limit: int) -> OutboxPage:
-        """Return up to `limit` of the taps queued for a backend."""
-        return self._page(self.outbox.cursor(address), self.outbox.queued(address, limit))
+        """Return up to `limit` of the events queued for a backend."""
+        outbox = self.outbox_of(address)
+        return self._page(outbox.cursor(address), outbox.queued(address, limit))
 
     def next_dead_letter(self, address: str, after: int) -> OutboxPage:
         """Return the backend's first dead letter after change `after`. Delivering it moves no cursor."""
-        return self._page(NO_CURSOR, self.outbox.next_dead_letter(address, after))
+        return self._page(NO_CURSOR, self.outbox_of(address).next_dead_letter(address, after))
 
     def sample(self, address: str, fraction: float) -> OutboxPage:
-        """Return one tap from `fraction` of the way along the queue: 0 is the last one delivered, 1 the newest."""
-        cursor = self.outbox.cursor(address)
-        change = cursor + round(fraction * (self.outbox.newest - cursor))
-        return self._page(NO_CURSOR, self.outbox.newest_up_to(address, change))
+        """Return one event from `fraction` of the way along the queue: 0 is the last one delivered, 1 the newest."""
+        outbox = self.outbox_of(address)
+        cursor = outbox.cursor(address)
+        change = cursor + round(fraction * (outbox.newest - cursor))
+        return self._page(NO_CURSOR, outbox.newest_up_to(address, change))
 
     def mark_delivered(self, address: str, page: OutboxPage, checkpoint: str = "") -> None:
         """Record that the backend committed a page, with the checkpoint that it returned."""
-        self.outbox.mark_delivered(address, page.since, page.changes, checkpoint)
+        self.outbox_of(address).mark_delivered(address, page.since, page.changes, checkpoint)
 
     def add_dead_letter(self, address: str, page: OutboxPage, error: str) -> None:
-        """Record that the backend rejected a single-tap page."""
+        """Record that the backend rejected a page with a single event."""
         (change,) = page.changes
-        self.outbox.add_dead_letter(address, page.since, change.number, change.posted.id, error)
+        self.outbox_of(address).add_dead_letter(address, page.since, change.number, change.id, error)
 
-    def _page(self, since: int, changes: Sequence[OutboxChange]) -> OutboxPage:
+    def _page(self, since: int, changes: Sequence[OutboxChange | SaleChange]) -> OutboxPage:
         config = self.document()
         if config is None:
             return OutboxPage(since)
         logs = {log.number: log for log in self._logs.by_id.values()}
-        events = [build_event(change.posted, change.entry, logs[change.posted.log]) for change in changes]
+        events = [
+            change.event
+            if isinstance(change, SaleChange)
+            else build_event(change.posted, change.entry, logs[change.posted.log])
+            for change in changes
+        ]
         return OutboxPage(since, changes, events, config)
 
     def _enqueue_changes(

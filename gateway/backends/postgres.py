@@ -2,8 +2,7 @@
 
 The server enforces lock and statement timeouts, because a waiting server process does not notice a closed socket and
 would keep its connection slot. If the server itself stalls, the socket is shut down after `BATCH_TIMEOUT_S`, which ends
-the
-thread. All state is local to the transaction, as PgBouncer's transaction mode requires.
+the thread. All state is local to the transaction, as PgBouncer's transaction mode requires.
 """
 
 from __future__ import annotations
@@ -21,8 +20,9 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from gateway.backends.delivery import BackendResponse, DeliveryStatus
-from gateway.backends.event import BackendEvent
 from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
+from gateway.backends.postgres_tables import TAPS, EventTable
+from gateway.backends.sale_event import AnyEvent
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.redaction import redact
 from mesh.views.config.document import VenueConfig
@@ -36,39 +36,23 @@ LOCK_MS: Final = 5_000
 STATEMENT_MS: Final = 20_000
 _THREADS_MAX: Final = 4
 """The limit per backend, including abandoned threads that are still running."""
-TABLE: Final = """\
-CREATE TABLE IF NOT EXISTS tapmesh_tap (
-  tap text PRIMARY KEY, revision bigint NOT NULL, type text NOT NULL, account text NOT NULL, against text NOT NULL,
-  amount bigint NOT NULL, currency char(3) NOT NULL, bar text NOT NULL, wristband text NOT NULL,
-  at timestamptz NOT NULL, about text, reason text, entry bytea NOT NULL,
-  received timestamptz NOT NULL DEFAULT now())"""
 _BEGIN: Final = """
 SELECT set_config('lock_timeout', %s, true), set_config('statement_timeout', %s, true),
   set_config('idle_in_transaction_session_timeout', '30s', true),
   set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true),
-  pg_try_advisory_xact_lock(%s), to_regclass('tapmesh_tap') IS NULL,
+  pg_try_advisory_xact_lock(%s), to_regclass(%s) IS NULL,
   to_regclass('tapmesh_cursor') IS NULL AND has_schema_privilege(current_schema(), 'CREATE')"""
 _KEEPALIVE: Final = """
 SELECT set_config('tcp_keepalives_idle', '60', false), set_config('tcp_keepalives_interval', '10', false)
 WHERE pg_backend_pid() = %s"""
 """Lets the server drop the session of a device that lost its network. Behind a pooler the process ids differ."""
-_COLUMNS: Final = "tap, revision, type, account, against, amount, currency, bar, wristband, at, about, reason, entry"
-_ROW: Final = "(%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)"
-_NO_ROWS: Final = f"SELECT {_COLUMNS} FROM tapmesh_tap WHERE false"
-_WRITE: Final = f"""
-INSERT INTO tapmesh_tap ({_COLUMNS}) {{rows}}
-ON CONFLICT (tap) DO UPDATE SET
-  revision = excluded.revision, type = excluded.type, account = excluded.account, against = excluded.against,
-  amount = excluded.amount, currency = excluded.currency, bar = excluded.bar, wristband = excluded.wristband,
-  at = excluded.at, about = excluded.about, reason = excluded.reason, entry = excluded.entry, received = now()
-WHERE excluded.revision > tapmesh_tap.revision"""
 _GRANT: Final = "GRANT SELECT, INSERT, UPDATE ON {tables} TO ...;"
 _OUTAGES: Final = ("25", "40", "53", "58")
 """SQLSTATE prefixes that no row is to blame for: transaction state, rollback, lack of resources, I/O."""
 _REJECTIONS: Final = ("0A", "22", "23", "42501", "44", "P0")
 """Unsupported or invalid data, constraints, row security, view checks, and exceptions raised by triggers."""
 _TIMEOUTS: Final = ("55P03", "57014")
-_TAPS_KEPT: Final = "Every tap stays here meanwhile"
+_KEPT: Final = "Everything stays queued here meanwhile"
 
 
 class _Session:
@@ -109,20 +93,21 @@ class _Session:
 
 
 class PostgresBackend:
-    """Writes one batch at a time to the table `tapmesh_tap`."""
+    """Writes one batch at a time to the table of taps, or to that of sales."""
 
     keeps_cursor = True
     probe_s = 5.0
 
-    def __init__(self, address: PostgresAddress) -> None:
+    def __init__(self, address: PostgresAddress, table: EventTable = TAPS) -> None:
         self._address = address
+        self._table = table
         self._session = _Session()
         self._threads = trio.CapacityLimiter(_THREADS_MAX)
         self._lock_id = secrets.randbits(63)
         """An advisory lock that allows one transaction at a time: no timeout ends a COMMIT that waits for a replica."""
 
     async def deliver(
-        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Write one batch if the database is still at `checkpoint`. Failures are returned, not raised."""
         session = self._session
@@ -131,7 +116,7 @@ class PostgresBackend:
         with trio.move_on_after(BATCH_TIMEOUT_S):
             return await trio.to_thread.run_sync(write, abandon_on_cancel=True, limiter=self._threads)
         await self.close()
-        text = f"{self._address} does not answer. {_TAPS_KEPT}, and is retried automatically"
+        text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
         return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
 
     async def close(self) -> None:
@@ -139,15 +124,13 @@ class PostgresBackend:
         session, self._session = self._session, _Session()
         session.abort()
 
-    def _write(
-        self, session: _Session, events: Sequence[BackendEvent], currency: str, checkpoint: str
-    ) -> BackendResponse:
+    def _write(self, session: _Session, events: Sequence[AnyEvent], currency: str, checkpoint: str) -> BackendResponse:
         try:
             import psycopg  # noqa: PLC0415  (optional dependency)
         except ImportError:
             return self._misconfigured(
                 f"needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
-                f"this program again. {_TAPS_KEPT}"
+                f"this program again. {_KEPT}"
             )
         # psycopg's warnings would duplicate the errors that this method returns.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
@@ -158,7 +141,7 @@ class PostgresBackend:
                 try:
                     return self._transact(session, events, currency, checkpoint)
                 except UnicodeError:
-                    return self._misconfigured(f"has an invalid host name or encoding. {_TAPS_KEPT}")
+                    return self._misconfigured(f"has an invalid host name or encoding. {_KEPT}")
                 except psycopg.Error as error:
                     response = self._classify_error(error, has_sent_rows=session.has_sent_rows)
                     is_stale = was_open and session.connection is not None and session.connection.broken
@@ -184,28 +167,28 @@ class PostgresBackend:
         return session.connection
 
     def _transact(
-        self, session: _Session, events: Sequence[BackendEvent], currency: str, checkpoint: str
+        self, session: _Session, events: Sequence[AnyEvent], currency: str, checkpoint: str
     ) -> BackendResponse:
-        connection = self._connect(session)
+        connection, table = self._connect(session), self._table
         with connection.transaction():
-            begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id))
-            ((*_, has_lock, lacks_taps, may_add_cursor),) = begun
+            begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id, table.name))
+            ((*_, has_lock, lacks_table, may_add_cursor),) = begun
             if not has_lock:
-                text = f"{self._address} is still busy with an earlier batch. {_TAPS_KEPT}"
+                text = f"{self._address} is still busy with an earlier batch. {_KEPT}"
                 return BackendResponse(DeliveryStatus.FAILED, text, is_outage=True)
-            if lacks_taps:
-                connection.execute(TABLE)
+            if lacks_table:
+                connection.execute(table.definition)
             if may_add_cursor:
                 connection.execute(CURSOR_TABLE)
             # An empty write checks privileges, columns and read-only mode, and locks out TRUNCATE and DROP.
-            connection.execute(_WRITE.format(rows=_NO_ROWS))
-            cursor = RemoteCursor(connection, checkpoint)
+            connection.execute(*table.upsert((), currency))
+            cursor = RemoteCursor(connection, table, checkpoint)
             if (found := cursor.read()) != checkpoint:
                 return BackendResponse(DeliveryStatus.ROLLED_BACK, checkpoint=found)
             if events:
                 session.has_sent_rows = True
-                _upsert(connection, events, currency)
-                checkpoint = cursor.advance(events[-1].tap)
+                connection.execute(*table.upsert(events, currency))
+                checkpoint = cursor.advance(events[-1].key)
         return BackendResponse(DeliveryStatus.ACCEPTED, checkpoint=checkpoint)
 
     def _misconfigured(self, problem: str) -> BackendResponse:
@@ -217,39 +200,30 @@ class PostgresBackend:
 
         state, message = error.sqlstate or "", error.diag.message_primary or str(error).strip() or "no reason"
         detail = redact(message, *self._address.secrets).partition("\n")[0]
-        is_outage = not has_sent_rows or state.startswith(_OUTAGES)
+        table, is_outage = self._table, not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
-            text = f"{self._address} rejects the batch ({detail}). {_TAPS_KEPT}"
+            text = f"{self._address} rejects the batch ({detail}). {_KEPT}"
             return BackendResponse(DeliveryStatus.REFUSED, text)
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
                 cause = detail.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
                 remedy = "percent-encode special characters, or use a passfile"
-                return self._misconfigured(f"is not a valid address ({cause}): {remedy}. {_TAPS_KEPT}")
+                return self._misconfigured(f"is not a valid address ({cause}): {remedy}. {_KEPT}")
             case psycopg.errors.InsufficientPrivilege() if "schema" in detail or "database" in detail:
-                grant = _GRANT.format(tables="tapmesh_tap, tapmesh_cursor")
-                remedy = f"ask the owner to run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
-                return self._misconfigured(f"has no table for taps ({detail}): {remedy}")
+                grant = _GRANT.format(tables=f"{table.name}, tapmesh_cursor")
+                remedy = f"ask the owner to run this once:\n{table.definition};\n{CURSOR_TABLE};\n{grant}"
+                return self._misconfigured(f"has no table for {table.key}s ({detail}): {remedy}")
             case psycopg.errors.InsufficientPrivilege():
-                grant = _GRANT.format(tables="tapmesh_tap")
+                grant = _GRANT.format(tables=table.name)
                 remedy = f"this user lacks privileges. Ask the owner to run:\n{grant}"
                 return self._misconfigured(f"may not be written to ({detail}): {remedy}")
             case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
-                remedy = f"the table tapmesh_tap has another schema. Rename it, or give it these columns:\n{TABLE};"
-                return self._misconfigured(f"cannot store taps ({detail}): {remedy}")
+                remedy = (
+                    f"the table {table.name} has another schema. Rename it, or give it these columns:\n"
+                    f"{table.definition};"
+                )
+                return self._misconfigured(f"cannot store {table.key}s ({detail}): {remedy}")
             case _:
                 kind = DeliveryStatus.TIMED_OUT if state in _TIMEOUTS else DeliveryStatus.FAILED
-                text = f"{self._address} cannot be written to now: {detail}. {_TAPS_KEPT}"
+                text = f"{self._address} cannot be written to now: {detail}. {_KEPT}"
                 return BackendResponse(kind, text, is_outage=is_outage)
-
-
-def _upsert(connection: psycopg.Connection[Any], events: Sequence[BackendEvent], currency: str) -> None:
-    """Write a batch as one statement, so that one timeout covers it, in key order, so that senders cannot deadlock."""
-    newest = {event.tap: event for event in sorted(events, key=lambda event: (event.tap, event.revision))}
-    values = [value for event in newest.values() for value in _row(event, currency)]
-    connection.execute(_WRITE.format(rows="VALUES " + ", ".join([_ROW] * len(newest))), values)
-
-
-def _row(event: BackendEvent, currency: str) -> tuple[object, ...]:
-    posting = (event.tap, event.revision, event.type, event.account, event.against, event.amount, currency)
-    return (*posting, event.bar, event.wristband, event.time, event.about, event.reason, event.entry)

@@ -3,7 +3,7 @@
 | Loss | Evidence |
 |---|---|
 | failover, crash, restored database | `tapmesh_cursor` has an older checkpoint |
-| `tapmesh_tap` dropped, truncated or restored alone | the table has another file |
+| the table of events dropped, truncated or restored alone | the table has another file |
 | the newest rows deleted | the checkpoint's sample row is missing, older, or was inserted again |
 
 Another sender that refills the table hides none of these. A role that cannot use `tapmesh_cursor` has only its local
@@ -17,6 +17,8 @@ import secrets
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from gateway.backends.postgres_tables import EventTable
+
 if TYPE_CHECKING:
     import psycopg
 
@@ -24,12 +26,12 @@ CURSOR_TABLE: Final = """\
 CREATE TABLE IF NOT EXISTS tapmesh_cursor (
   sender text PRIMARY KEY, checkpoint text NOT NULL, previous text NOT NULL)"""
 _INSPECT: Final = """
-SELECT concat_ws('/', oid, 'tapmesh_tap'::regclass::oid, pg_relation_filenode('tapmesh_tap')),
+SELECT concat_ws('/', oid, '{table.name}'::regclass::oid, pg_relation_filenode('{table.name}')),
   extract(epoch FROM pg_postmaster_start_time())::text,
   (SELECT bool_and(has_table_privilege(to_regclass('tapmesh_cursor'), privilege))
      FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE']) AS privilege)
 FROM pg_database WHERE datname = current_database()"""
-_SAMPLE: Final = "SELECT revision, extract(epoch FROM received)::text FROM tapmesh_tap WHERE tap = %s"
+_SAMPLE: Final = "SELECT revision, extract(epoch FROM received)::text FROM {table.name} WHERE {table.key} = %s"
 _READ: Final = "SELECT checkpoint, previous FROM tapmesh_cursor WHERE sender = %s"
 _WRITE: Final = """
 INSERT INTO tapmesh_cursor (sender, checkpoint, previous) VALUES (%s, %s, %s)
@@ -47,6 +49,7 @@ class _Checkpoint:
     table_file: str
     server_start: str
     tap: str
+    """The row's key, also in the table of sales."""
     revision: int
     received: str
 
@@ -59,14 +62,15 @@ def _decode(checkpoint: str) -> _Checkpoint | None:
 
 
 class RemoteCursor:
-    """A sender's cursor within one transaction, which must already hold a lock on `tapmesh_tap`."""
+    """A sender's cursor within one transaction, which must already hold a lock on the table of events."""
 
-    def __init__(self, connection: psycopg.Connection[Any], expected: str) -> None:
+    def __init__(self, connection: psycopg.Connection[Any], table: EventTable, expected: str) -> None:
         """`expected` is the checkpoint of the last acknowledged batch, or "" before the first."""
         self._connection = connection
+        self._table = table
         self._expected = expected
         self._last = _decode(expected)
-        ((self._table_file, self._server_start, self._has_table),) = connection.execute(_INSPECT)
+        ((self._table_file, self._server_start, self._has_table),) = connection.execute(_INSPECT.format(table=table))
 
     def read(self) -> str:
         """Return the newest checkpoint whose rows are intact: the expected one, another one, or ""."""
@@ -80,10 +84,10 @@ class RemoteCursor:
             found = self._expected if self._expected in stored else stored[0]
         return found if self._is_intact(_decode(found)) else ""
 
-    def advance(self, tap: str) -> str:
-        """Store and return the checkpoint of the batch just written, with `tap` as its sample row."""
+    def advance(self, key: str) -> str:
+        """Store and return the checkpoint of the batch just written, with `key` as its sample row."""
         sender = secrets.token_hex(16) if self._last is None else self._last.sender
-        state = _Checkpoint(sender, secrets.token_hex(8), self._table_file, self._server_start, tap, *self._row(tap))
+        state = _Checkpoint(sender, secrets.token_hex(8), self._table_file, self._server_start, key, *self._row(key))
         checkpoint = json.dumps(asdict(state))
         if self._has_table:
             self._connection.execute(_WRITE, (sender, checkpoint, self._expected))
@@ -95,5 +99,5 @@ class RemoteCursor:
         revision, received = self._row(checkpoint.tap)
         return revision > checkpoint.revision or (revision, received) == (checkpoint.revision, checkpoint.received)
 
-    def _row(self, tap: str) -> tuple[int, str]:
-        return self._connection.execute(_SAMPLE, (tap,)).fetchone() or _NO_ROW
+    def _row(self, key: str) -> tuple[int, str]:
+        return self._connection.execute(_SAMPLE.format(table=self._table), (key,)).fetchone() or _NO_ROW

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from email.utils import parsedate_to_datetime
 from hashlib import sha256
@@ -12,7 +13,7 @@ from typing import Final
 import trio
 
 from gateway.backends.delivery import BackendResponse, DeliveryStatus, classify_status
-from gateway.backends.event import BackendEvent, encode_events
+from gateway.backends.sale_event import AnyEvent, SaleEvent
 from gateway.backends.secret import read_secrets, signature_header
 from gateway.upstreams.addresses import WebAddress
 from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
@@ -22,10 +23,11 @@ from mesh.redaction import redact, redact_address
 from mesh.views.config.document import VenueConfig
 from mesh.web.http import JSON, Request, Response
 
+VERSION: Final = 1
 _EXCERPT_CHARS: Final = 200
 """The maximum length of an error response quoted to the operator."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
-_TAPS_KEPT: Final = "Every tap stays here"
+_KEPT: Final = "Everything stays queued here"
 
 
 class WebhookBackend:
@@ -40,7 +42,7 @@ class WebhookBackend:
         self._connection = KeepAliveConnection(address)
 
     async def deliver(
-        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Sign and send one batch. Failures are returned, not raised."""
         body = encode_events(config, events, nonce)
@@ -73,11 +75,11 @@ class WebhookBackend:
                 is_connected = True
             response = await self._connection.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
         except trio.TooSlowError:
-            text = f"{self._address} does not answer in time. {_TAPS_KEPT}, and is retried automatically"
+            text = f"{self._address} does not answer in time. {_KEPT}, and is retried automatically"
             return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not is_connected)
         except CONNECTION_ERRORS as error:
             cause = redact(describe_connection_error(error), *self._address.secrets)
-            text = f"{self._address} cannot be reached: {cause}. {_TAPS_KEPT} meanwhile"
+            text = f"{self._address} cannot be reached: {cause}. {_KEPT} meanwhile"
             return BackendResponse(DeliveryStatus.DISCONNECTED, text, is_outage=not is_connected)
         if is_probe and response.status in _INVALID:
             return BackendResponse(
@@ -97,10 +99,27 @@ class WebhookBackend:
         body = response.body[: 64 * _EXCERPT_CHARS].decode("utf-8", "replace")
         excerpt = " ".join(redact(body, *self._address.secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
         excerpt = f" ({excerpt})" if excerpt.isprintable() and excerpt and not excerpt.startswith("<") else ""
-        message = f"{self._address} answers {response.status}{excerpt}: {_explain(kind, response)}. {_TAPS_KEPT}"
+        message = f"{self._address} answers {response.status}{excerpt}: {_explain(kind, response)}. {_KEPT}"
         pause_s = _retry_after_s(response)
         is_outage = kind is DeliveryStatus.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
         return BackendResponse(kind, message, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
+
+
+def encode_events(config: VenueConfig, events: Sequence[AnyEvent], nonce: int = 0) -> bytes:
+    """Encode a request body. A nonzero `nonce` changes the bytes without changing the events."""
+    batch: dict[str, object] = {
+        "version": VERSION,
+        "venue": config.name,
+        "currency": config.currency.code,
+        "decimals": config.currency.exponent,
+    }
+    if nonce:
+        batch["cut"] = nonce
+    # Sales have their own array, so that a receiver cannot add them to its taps by mistake.
+    batch["events"] = [event.to_json() for event in events if not isinstance(event, SaleEvent)]
+    if sales := [event.to_json() for event in events if isinstance(event, SaleEvent)]:
+        batch["sales"] = sales
+    return json.dumps(batch, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def _explain(kind: DeliveryStatus, response: Response) -> str:

@@ -1,4 +1,4 @@
-"""Deliver each tap's current posted amount to one backend until the program exits.
+"""Deliver the events of one outbox, taps or sales, to one backend until the program exits.
 
 Delivery is at least once. The local cursor advances only after the backend acknowledges a batch, and goes back when
 the backend's own cursor shows a loss. Each backend has its own task and cannot block another. The retry policy is in
@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import count
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 import trio
 
@@ -23,14 +23,28 @@ from gateway.backends.delivery import (
     DeliveryStatus,
     DeliveryStep,
 )
-from gateway.backends.event import BackendEvent
 from gateway.backends.ledger_updater import LedgerUpdater
 from gateway.backends.local_ledger import OutboxPage
+from gateway.backends.notices import (
+    BackendNotice,
+    BackendRecovered,
+    BackendRolledBack,
+    BackendUnavailable,
+    BackendWarning,
+    SaleRefused,
+    SalesDelivered,
+    TapRefused,
+    TapsDelivered,
+)
+from gateway.backends.outbox import BackendOutbox
+from gateway.backends.sale_event import AnyEvent, SaleEvent
+from gateway.backends.sale_outbox import SaleOutbox
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.views.config.document import VenueConfig
 
+_Result = TypeVar("_Result")
 CONTROL_SAMPLES: Final = 4
-"""Queued taps tried as control requests before each pause, besides the last one delivered and the newest."""
+"""Queued events tried as control requests before each pause, besides the last one delivered and the newest."""
 _GOLDEN_RATIO: Final = 0.6180339887498949
 """Its multiples, modulo 1, spread evenly over a queue of any length."""
 _NOT_CONTACTED: Final = "the backend has not been contacted yet"
@@ -46,7 +60,7 @@ class Backend(Protocol):
     """Seconds between empty batches while there is nothing to send."""
 
     async def deliver(
-        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Send one batch, signed at `clock_s`, to follow `checkpoint`. Failures are returned, not raised."""
         ...
@@ -55,46 +69,11 @@ class Backend(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class TapsDelivered:
-    """A backend committed `taps` taps, and `remaining` are undelivered."""
+class SharedEndpoint:
+    """The outbox keys of the workers that deliver to one address, and the lock that makes them take turns."""
 
-    taps: int
-    remaining: int
-
-
-@dataclass(frozen=True, slots=True)
-class TapRefused:
-    """A tap became a dead letter."""
-
-    event: BackendEvent
-    message: str
-
-
-@dataclass(frozen=True, slots=True)
-class BackendUnavailable:
-    message: str
-
-
-@dataclass(frozen=True, slots=True)
-class BackendRecovered:
-    """A backend responds again after a reported failure."""
-
-
-@dataclass(frozen=True, slots=True)
-class BackendRolledBack:
-    """A backend may have lost acknowledged taps, which are queued again."""
-
-    remaining: int
-
-
-@dataclass(frozen=True, slots=True)
-class BackendWarning:
-    """Delivery continues, but the operator should check something."""
-
-    text: str
-
-
-BackendNotice = TapsDelivered | TapRefused | BackendUnavailable | BackendRecovered | BackendRolledBack | BackendWarning
+    keys: tuple[str, ...]
+    turn: trio.Lock
 
 
 class DeliveryWorker:
@@ -107,18 +86,20 @@ class DeliveryWorker:
         updater: LedgerUpdater,
         policy: DeliveryPolicy,
         notify: Callable[[BackendNotice], None],
+        endpoint: SharedEndpoint | None = None,
     ) -> None:
         self._key = key
         self._backend = backend
         self._updater = updater
         self._policy = policy
         self._notify = notify
+        self._endpoint = endpoint or SharedEndpoint((key,), trio.Lock())
         self.last_error = _NOT_CONTACTED
         """Empty while the backend is reachable."""
         self.warning = ""
         self.dead_letter_count = 0
         self.delivered_count = 0
-        """Taps delivered since the start, including repeats."""
+        """Events delivered since the start, including repeats."""
         self._unacknowledged: OutboxPage | None = None
         self._control: OutboxPage | None = None
         """The last control request, if it succeeded."""
@@ -137,35 +118,35 @@ class DeliveryWorker:
         try:
             if self._backend.keeps_cursor and not await self._checkpoint():
                 # Earlier versions kept no checkpoints, so what they delivered cannot be verified.
-                await self._updater.use(lambda ledger: ledger.outbox.roll_back(self._key, ""))
+                await self._use_outbox(lambda outbox: outbox.roll_back(self._key, ""))
             while True:
                 self._wake = trio.Event()
                 pause_s = await self.run_round()
-                self.dead_letter_count = await self._updater.use(
-                    lambda ledger: ledger.outbox.count_dead_letters(self._key)
-                )
+                self.dead_letter_count = await self._use_outbox(lambda outbox: outbox.count_dead_letters(self._key))
                 with trio.move_on_after(pause_s):
                     await self._wake.wait()
         finally:
             await self._backend.close()
 
     async def remaining(self) -> int:
-        """Count the queued taps, excluding dead letters."""
-        return await self._updater.use(lambda ledger: ledger.outbox.count_queued(self._key))
+        """Count the queued events, excluding dead letters."""
+        return await self._use_outbox(lambda outbox: outbox.count_queued(self._key))
 
     async def undelivered(self) -> int:
-        """Count everything that the backend lacks: queued taps, dead letters, and money entries not yet posted."""
+        """Count everything that the backend lacks: queued taps and sales, dead letters, and unposted money entries."""
         unposted = await self._updater.count_unposted()  # First, so that a tap posted meanwhile is not missed.
-        return unposted + await self._updater.use(lambda ledger: ledger.outbox.count_undelivered(self._key))
+        return unposted + await self._updater.use(
+            lambda ledger: sum(ledger.outbox_of(key).count_undelivered(key) for key in self._endpoint.keys)
+        )
 
     async def dead_letter_ids(self) -> list[str]:
-        """Return the ids of the taps on the dead-letter list."""
-        return [name.hex() for name in await self._updater.use(lambda ledger: ledger.outbox.dead_letter_ids(self._key))]
+        """Return the ids of the taps or sales on the dead-letter list."""
+        return [name.hex() for name in await self._use_outbox(lambda outbox: outbox.dead_letter_ids(self._key))]
 
     async def resend(self) -> None:
         """Rewind the cursor to the beginning and wake the worker."""
         self._unacknowledged = None
-        await self._updater.use(lambda ledger: ledger.outbox.reset_cursors([self._key]))
+        await self._use_outbox(lambda outbox: outbox.reset_cursors([self._key]))
         self._wake.set()
 
     async def run_round(self) -> float:
@@ -198,7 +179,8 @@ class DeliveryWorker:
             await self._report_delivered(page)
         elif step is DeliveryStep.DEAD_LETTER:
             await self._updater.use(lambda ledger: ledger.add_dead_letter(self._key, page, response.message))
-            self._notify(TapRefused(page.events[0], response.message))
+            event, error = page.events[0], response.message
+            self._notify(SaleRefused(event, error) if isinstance(event, SaleEvent) else TapRefused(event, error))
         elif step is DeliveryStep.CONTROL:
             if response.kind is DeliveryStatus.TIMED_OUT:
                 self._report_error(response.message)  # Control requests may take as long again.
@@ -209,14 +191,14 @@ class DeliveryWorker:
         return policy.pause_s
 
     async def _send_control(self, failed: OutboxPage) -> BackendResponse | None:
-        """Send other taps singly until one is accepted. Return the last response, or None if there is no other tap."""
-        tried, response = {failed.events[0].tap} if len(failed.events) == 1 else set(), None
+        """Send other events singly until one is accepted. Return the last response, or None if there is no other."""
+        tried, response = {failed.events[0].key} if len(failed.events) == 1 else set(), None
         spread = [next(self._samples) * _GOLDEN_RATIO % 1 for _ in range(CONTROL_SAMPLES)]
         for fraction in (0.0, 1.0, *spread):
             page, self._control = self._control or await self._sample(fraction), None
-            if not page.events or page.events[0].tap in tried:
+            if not page.events or page.events[0].key in tried:
                 continue
-            tried.add(page.events[0].tap)
+            tried.add(page.events[0].key)
             response = await self._send(page)
             if response.kind is DeliveryStatus.ACCEPTED:
                 self._control = page
@@ -256,10 +238,11 @@ class DeliveryWorker:
         assert page.document is not None, "nothing is sent before the venue configuration arrives"
         nonce = self._policy.unique_nonce() if nonce is None else nonce
         checkpoint = await self._checkpoint() if self._backend.keeps_cursor else ""
-        response = await self._backend.deliver(page.document, page.events, nonce, self._policy.clock_s, checkpoint)
+        async with self._endpoint.turn:
+            response = await self._backend.deliver(page.document, page.events, nonce, self._policy.clock_s, checkpoint)
         if response.kind is DeliveryStatus.ROLLED_BACK:
             self._unacknowledged = self._control = None
-            await self._updater.use(lambda ledger: ledger.outbox.roll_back(self._key, response.checkpoint))
+            await self._use_outbox(lambda outbox: outbox.roll_back(self._key, response.checkpoint))
             self._notify(BackendRolledBack(await self.undelivered()))
         elif response.kind is DeliveryStatus.ACCEPTED:
             if response.is_html:
@@ -269,8 +252,11 @@ class DeliveryWorker:
             self.last_error, self._probe_due = "", trio.current_time() + self._backend.probe_s
         return response
 
+    async def _use_outbox(self, work: Callable[[BackendOutbox | SaleOutbox], _Result]) -> _Result:
+        return await self._updater.use(lambda ledger: work(ledger.outbox_of(self._key)))
+
     async def _checkpoint(self) -> str:
-        return await self._updater.use(lambda ledger: ledger.outbox.journal.latest(self._key))
+        return await self._use_outbox(lambda outbox: outbox.journal.latest(self._key))
 
     async def _sample(self, fraction: float) -> OutboxPage:
         return await self._updater.use(lambda ledger: ledger.sample(self._key, fraction))
@@ -278,13 +264,14 @@ class DeliveryWorker:
     async def _report_delivered(self, page: OutboxPage) -> None:
         self.delivered_count += len(page.events)
         self._control = None
-        self._notify(TapsDelivered(len(page.events), await self.undelivered()))
+        notice = SalesDelivered if isinstance(page.events[0], SaleEvent) else TapsDelivered
+        self._notify(notice(len(page.events), await self.undelivered()))
 
     def _warn_of_html(self) -> None:
         if not self.warning:
             self.warning = (
                 "the backend responded with a web page (text/html) and a success status, which counts as delivery. "
-                "If that was a maintenance or login page, taps are missing there: fix it, then run "
+                "If that was a maintenance or login page, events are missing there: fix it, then run "
                 f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M}'"
             )
             self._notify(BackendWarning(self.warning))

@@ -1,4 +1,4 @@
-"""Runs all upstreams of a device. Settlement services receive its logs; backends receive each tap's posted amount.
+"""Runs all upstreams of a device. Settlement services receive its logs; backends receive events for taps and sales.
 
 Each upstream has its own task, so an outage of one does not delay the others. All backends share one local ledger
 (`gateway.backends.local_ledger`).
@@ -17,11 +17,11 @@ from typing import Final, TypeAlias
 import trio
 
 from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
+from gateway.backends.endpoint import BackendEndpoint
 from gateway.backends.ledger_updater import LedgerUpdater, open_ledger_updater
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
-from gateway.backends.postgres import PostgresBackend
-from gateway.backends.webhook import WebhookBackend
-from gateway.backends.worker import Backend, BackendNotice, BackendUnavailable, BackendWarning, DeliveryWorker
+from gateway.backends.notices import BackendNotice, BackendUnavailable, BackendWarning
+from gateway.backends.worker import DeliveryWorker
 from gateway.forward import LocalHead
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs, open_sender
@@ -30,7 +30,6 @@ from gateway.upstreams.addresses import (
     BACKEND_ONLY_REMEDY,
     AnyAddress,
     BackendAddress,
-    WebAddress,
     is_backend_only,
 )
 from gateway.upstreams.settlement import SettlementAddress
@@ -48,7 +47,7 @@ Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
 
 @dataclass(frozen=True, slots=True)
 class UpstreamStatus:
-    """An upstream's JSON status. `remaining` counts entries for a settlement service and taps for a backend."""
+    """An upstream's JSON status. `remaining` counts entries for a settlement service and events for a backend."""
 
     upstream: str
     reached: bool
@@ -72,17 +71,21 @@ class UpstreamManager:
         self._notify = notify
         self._ledger_error = "the local ledger for backends is being opened"
         self.senders: dict[SettlementAddress, Sender] = {}
-        self.workers: dict[BackendAddress, DeliveryWorker] = {}
+        self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
         self.ledger_sender: Sender | None = None
         """Copies the device's logs into the local ledger."""
+
+    @property
+    def workers(self) -> list[DeliveryWorker]:
+        return [worker for endpoint in self.endpoints.values() for worker in endpoint.workers]
 
     async def resend(self) -> None:
         """Resend everything to every upstream."""
         for sender in self.senders.values():
             sender.resend()
         with suppress(StorageError):  # Reported by `run_backends`.
-            for worker in self.workers.values():
+            for worker in self.workers:
                 await worker.resend()
 
     async def statuses(self) -> list[UpstreamStatus]:
@@ -96,24 +99,25 @@ class UpstreamManager:
         return [*services, *[await self._backend_status(backend) for backend in self._backends]]
 
     async def _backend_status(self, backend: BackendAddress) -> UpstreamStatus:
-        worker, ledger_sender = self.workers.get(backend), self.ledger_sender
-        if worker is not None and ledger_sender is not None:
+        endpoint, ledger_sender = self.endpoints.get(backend), self.ledger_sender
+        if endpoint is not None and ledger_sender is not None:
             with suppress(StorageError):
                 # Unposted control entries count too: a revocation changes posted amounts.
-                remaining = max(ledger_sender.remaining(), await worker.undelivered())
-                refused = tuple(await worker.dead_letter_ids())
-                return UpstreamStatus(str(backend), worker.reached, remaining, refused, worker.last_error)
+                remaining = max(ledger_sender.remaining(), await endpoint.undelivered())
+                refused, error = tuple(await endpoint.dead_letter_ids()), endpoint.last_error
+                return UpstreamStatus(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
         remaining = sum(branch.head.seq for branch in self._money_heads())
         return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._ledger_error)
 
     def alerts(self) -> Iterator[Alert]:
         """Yield the backends' warnings for `status` and `doctor`."""
-        for address, worker in self.workers.items():
-            if worker.warning:
-                yield Alert("backend", f"{address}: {worker.warning}")
-            if worker.dead_letter_count:
-                text = f"{address} does not accept {worker.dead_letter_count:,} of the taps; they are kept and retried"
+        for address, endpoint in self.endpoints.items():
+            if warning := next((worker.warning for worker in endpoint.workers if worker.warning), ""):
+                yield Alert("backend", f"{address}: {warning}")
+            if count := sum(worker.dead_letter_count for worker in endpoint.workers):
+                events = "taps and sales" if address.wants_sales else "taps"
+                text = f"{address} does not accept {count:,} of the {events}; they are kept and retried"
                 yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")
 
     def _money_heads(self) -> list[LocalHead]:
@@ -138,29 +142,28 @@ class UpstreamManager:
             logs = DeviceLogs(device)
             ledger_sender = Sender(logs, updater, device.root, Random(), lambda notice: None)
             ledger_sender.is_acknowledgement_log = logs.is_acknowledgement_log
-            workers = {address: self._create_worker(address, updater) for address in self._backends}
-            self.ledger_sender, self.workers = ledger_sender, workers
+            self.endpoints = {address: self._create_endpoint(address, updater) for address in self._backends}
+            self.ledger_sender = ledger_sender
             try:
                 async with trio.open_nursery() as nursery:
                     for task in (
                         ledger_sender.run,
                         updater.verify_signatures,
-                        *(worker.run for worker in workers.values()),
+                        *(worker.run for worker in self.workers),
                     ):
                         nursery.start_soon(task)
+                    if any(address.wants_sales for address in self._backends):
+                        nursery.start_soon(updater.queue_sales)
             finally:
-                self.ledger_sender, self.workers = None, {}
+                self.ledger_sender, self.endpoints = None, {}
 
-    def _create_worker(self, address: BackendAddress, updater: LedgerUpdater) -> DeliveryWorker:
-        backend: Backend = (
-            WebhookBackend(address, self._device.identity.directory)
-            if isinstance(address, WebAddress)
-            else PostgresBackend(address)
-        )
+    def _create_endpoint(self, address: BackendAddress, updater: LedgerUpdater) -> BackendEndpoint:
         # Selling devices keep batches small, because a tap waits while one is built. The rng is only for jitter.
         sells = bool(self._device.certificate.roles & SELLING)
-        policy = DeliveryPolicy(Random(), time.time, EVENTS_INITIAL if sells else EVENTS_MAX)
-        return DeliveryWorker(address.key, backend, updater, policy, partial(self._notify, address))
+        policy = partial(DeliveryPolicy, Random(), time.time, EVENTS_INITIAL if sells else EVENTS_MAX)
+        return BackendEndpoint(
+            address, self._device.identity.directory, updater, policy, partial(self._notify, address)
+        )
 
 
 class _RulesVersionCollector:

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from gateway.backends import worker
+from gateway.backends import notices
 from gateway.forwarding import sender
 from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
@@ -51,20 +51,26 @@ class UpstreamReporter:
             case _:
                 self._report_backend(address, notice)
 
-    def _report_backend(self, address: AnyAddress, notice: worker.BackendNotice) -> None:
+    def _report_backend(self, address: AnyAddress, notice: notices.BackendNotice) -> None:
         match notice:
-            case worker.BackendUnavailable(text):
+            case notices.BackendUnavailable(text):
                 self._emit(address, "unreachable", text, text=text)
-            case worker.BackendRecovered():
+            case notices.BackendRecovered():
                 self._emit(address, "recovered", "the backend responds again")
-            case worker.BackendRolledBack(remaining):
-                text = f"the database may have lost taps that it acknowledged; resending, {remaining} to go"
+            case notices.BackendRolledBack(remaining):
+                text = f"the database may have lost rows that it acknowledged; resending, {remaining} to go"
                 self._emit(address, "rolled_back", text, remaining=remaining)
-            case worker.BackendWarning(text):
+            case notices.BackendWarning(text):
                 self._emit(address, "warning", f"WARNING: {text}", text=text)
-            case worker.TapsDelivered(taps, remaining):
+            case notices.TapsDelivered(taps, remaining):
                 self._emit(address, "told", f"delivered {taps} taps; {remaining} to go", taps=taps, remaining=remaining)
-            case worker.TapRefused(event, reason):
+            case notices.SalesDelivered(sales, remaining):
+                text = f"delivered {sales} sales; {remaining} to go"
+                self._emit(address, "told", text, taps=0, sales=sales, remaining=remaining)
+            case notices.SaleRefused(sale, reason):
+                text = f"{reason}. Sale {sale.sale} is retried while others continue: 'tapmesh gateway dead-letters'"
+                self._emit(address, "refused", text, sale=sale.sale, reason=reason)
+            case notices.TapRefused(event, reason):
                 text = f"{reason}. Tap {event.tap} is retried while others continue: 'tapmesh gateway dead-letters'"
                 self._emit(address, "refused", text, log=event.log, tap=event.tap, reason=reason)
 
@@ -82,7 +88,7 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     reached, remaining = all(status.reached for status in statuses), sum(status.remaining for status in statuses)
     refused = [text for status in statuses for text in status.refused]
     sent = sum(counts.sent for counts in counters)
-    sent += sum(backend.delivered_count for backend in upstreams.workers.values())
+    sent += sum(backend.delivered_count for backend in upstreams.workers)
     stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
     state = "reached" if reached else "not reached"
     text = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final, TypeAlias
 from urllib.parse import SplitResult, unquote, unquote_plus, urlsplit
@@ -15,6 +15,8 @@ from mesh.redaction import PUBLIC_PARAMETERS, redact_address
 from mesh.shell.net.network import Endpoint
 
 _JSON_PREFIX: Final = "json+"
+_SALES_PREFIX: Final = "sales+"
+_SALES_KEY_SUFFIX: Final = "#sales"
 _POSTGRES_SCHEMES: Final = ("postgresql", "postgres")
 _DEFAULT_PORTS: Final = {"https": 443, "http": 80}
 _PASSWORD: Final = re.compile(r"^(postgres(?:ql)?://[^:@/]*):([^@/]*)(?=@)")
@@ -22,7 +24,7 @@ _PASSWORD: Final = re.compile(r"^(postgres(?:ql)?://[^:@/]*):([^@/]*)(?=@)")
 _ENCODING_HINT: Final = "In a name or password, write @ as %40, / as %2F and % as %25"
 ADDRESS_FORMS: Final = (
     "https://HOST:PORT is a settlement service, json+https://HOST/PATH a backend that is sent JSON, and "
-    "postgresql://USER@HOST/DATABASE a table"
+    "postgresql://USER@HOST/DATABASE a table. A backend also receives itemised sales if its address begins with sales+"
 )
 
 
@@ -35,6 +37,7 @@ class WebAddress:
     target: str
     """The HTTP request target: path and query."""
     is_tls: bool
+    wants_sales: bool = False
 
     @property
     def key(self) -> str:
@@ -55,7 +58,8 @@ class WebAddress:
 
     def __str__(self) -> str:
         """The address without its query, which may contain a secret."""
-        return f"json+{'https' if self.is_tls else 'http'}://{self.authority}{self.target.partition('?')[0]}"
+        scheme = f"{_SALES_PREFIX if self.wants_sales else ''}json+{'https' if self.is_tls else 'http'}"
+        return f"{scheme}://{self.authority}{self.target.partition('?')[0]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,7 @@ class PostgresAddress:
     """A PostgreSQL database, given as a libpq connection URI."""
 
     conninfo: str
+    wants_sales: bool = False
 
     @property
     def key(self) -> str:
@@ -79,7 +84,8 @@ class PostgresAddress:
         """The address without its password and query."""
         parts = urlsplit(_without_password(self.conninfo))
         user, at, host = parts.netloc.rpartition("@")
-        return f"postgresql://{user.partition(':')[0]}{at}{host}{parts.path}"
+        scheme = f"{_SALES_PREFIX if self.wants_sales else ''}postgresql"
+        return f"{scheme}://{user.partition(':')[0]}{at}{host}{parts.path}"
 
 
 BackendAddress: TypeAlias = WebAddress | PostgresAddress
@@ -106,8 +112,18 @@ def display_name(key: str) -> str:
     return key.partition("#")[0]
 
 
+def sales_key(key: str) -> str:
+    """Return a backend's key in the outbox of sales, given its key in the outbox of taps."""
+    return key + _SALES_KEY_SUFFIX
+
+
+def is_sales_key(key: str) -> bool:
+    return key.endswith(_SALES_KEY_SUFFIX)
+
+
 def _storage_key(name: str, query: str) -> str:
     """Distinguish addresses that differ only in their query. The query is hashed because it may contain a secret."""
+    name = name.removeprefix(_SALES_PREFIX)  # Asking for sales does not resend the taps.
     return f"{name}#{sha256(query.encode()).hexdigest()[:16]}" if query else name
 
 
@@ -123,7 +139,23 @@ def _query_secrets(query: str) -> list[str]:
 
 def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     """Parse addresses, dropping duplicates. Raises :class:`BadUpstream` for an invalid one."""
-    return [_parse(text) for text in dict.fromkeys(urls)]
+    texts = dict.fromkeys(urls)
+    return [
+        _parse_with_sales(text) if text.startswith(_SALES_PREFIX) else _parse(text)
+        for text in texts
+        if _SALES_PREFIX + text not in texts  # That address receives the taps too.
+    ]
+
+
+def _parse_with_sales(text: str) -> BackendAddress:
+    rest = text.removeprefix(_SALES_PREFIX)
+    address = _parse(rest) if rest.startswith((_JSON_PREFIX, *_POSTGRES_SCHEMES)) else None
+    if not isinstance(address, BackendAddress):
+        raise BadUpstream(
+            f"{redact_address(text)!r} is not a backend's address: write sales+json+https://HOST/PATH or "
+            f"sales+postgresql://USER@HOST/DATABASE. A settlement service receives every sale without the prefix"
+        )
+    return replace(address, wants_sales=True)
 
 
 def _parse(text: str) -> AnyAddress:

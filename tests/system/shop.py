@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -13,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -119,12 +120,15 @@ class Shop:
         """What each account comes to."""
         return Counter(dict(self._select("SELECT account, SUM(amount) FROM tap GROUP BY account")))
 
+    def sales(self) -> list[dict[str, Any]]:
+        return [json.loads(sale) for (sale,) in self._select("SELECT json FROM sale")]
+
     def sums_of_the_page(self) -> list[dict[str, int]]:
         """What each query of its section on sums comes to."""
         (queries,) = re.findall(r"^## Sums\n\n```sql\n(.*?)^```", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE)
         return [dict(self._select(query)) for query in re.sub("--.*", "", queries).split(";") if query.strip()]
 
-    def _select(self, query: str) -> Sequence[tuple[str, int]]:
+    def _select(self, query: str) -> Sequence[Any]:
         with closing(sqlite3.connect(self._directory / "taps.db")) as store:
             return store.execute(query).fetchall()
 

@@ -17,6 +17,7 @@ from gateway.backends import postgres as backend
 from gateway.backends.delivery import BackendResponse, DeliveryStatus
 from gateway.backends.event import BackendEvent
 from gateway.backends.postgres import PostgresBackend
+from gateway.backends.postgres_tables import TAPS
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.currency import currency_of
 from mesh.views.config.document import VenueConfig
@@ -68,10 +69,10 @@ async def test_missing_privileges_error_quotes_the_documented_sql(server: Server
     server.execute("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     table = PostgresBackend(PostgresAddress(server.address("taps")))
     answer = await tell(table, tap("a", 650))
-    assert answer.kind is DeliveryStatus.MISCONFIGURED and backend.TABLE in answer.message
+    assert answer.kind is DeliveryStatus.MISCONFIGURED and TAPS.definition in answer.message
     *_, statements = re.findall(r"^```sql\n(.*?)^```", PAGE.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
     create, grant = statements.split(";\n", 1)
-    assert create == backend.TABLE
+    assert create == TAPS.definition
     server.execute(create)
     answer = await tell(table, tap("a", 650))
     assert answer.kind is DeliveryStatus.MISCONFIGURED and "GRANT SELECT, INSERT, UPDATE" in answer.message

@@ -11,7 +11,9 @@ import trio
 from gateway.backends import postgres as backend
 from gateway.backends.delivery import DeliveryPolicy
 from gateway.backends.ledger_updater import open_ledger_updater
-from gateway.backends.worker import BackendRolledBack, BackendUnavailable, DeliveryWorker
+from gateway.backends.notices import BackendRolledBack, BackendUnavailable
+from gateway.backends.postgres_tables import TAPS
+from gateway.backends.worker import DeliveryWorker
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.kinds import Role
@@ -34,7 +36,7 @@ def shared_server(require_program):
 def server(shared_server):
     """The table of release 68aeeda. The role `taps` can write to it, and cannot create a cursor table."""
     grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
-    shared_server.execute("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", backend.TABLE, grant)
+    shared_server.execute("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", TAPS.definition, grant)
     return shared_server
 
 

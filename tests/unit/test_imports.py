@@ -25,7 +25,8 @@ CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = tuple(
     """
-    gateway.backends.delivery gateway.backends.event gateway.fiscal.chain
+    gateway.backends.delivery gateway.backends.event gateway.backends.postgres_tables
+    gateway.backends.sale_event gateway.fiscal.chain
     gateway.fiscal.formats gateway.fiscal.ordering gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.receipt
     gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.protocol
     gateway.fiscal.settings gateway.fiscal.state

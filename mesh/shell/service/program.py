@@ -58,7 +58,8 @@ SHUTDOWN_GRACE_S: Final = 10.0
 EVERY_INTERFACE: Final = "0.0.0.0"
 UPSTREAM_HELP: Final = (
     "Forward stored entries to a settlement service, https://HOST:PORT, or to a backend of your own, "
-    "json+https://HOST/PATH or postgresql://USER@HOST/DATABASE; repeatable."
+    "json+https://HOST/PATH or postgresql://USER@HOST/DATABASE; repeatable. With the prefix sales+, a backend "
+    "receives itemised sales as well as taps."
 )
 ACCESS_POINT: Final = ("192.168.84.1", 80)
 """The courier page's address. It is the same in every zone, so that browsers see a single origin."""

@@ -14,8 +14,8 @@ from gateway.backends.delivery import (
     DeliveryStep,
 )
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.notices import BackendRecovered, BackendUnavailable, BackendWarning, TapRefused, TapsDelivered
 from gateway.backends.webhook import WebhookBackend
-from gateway.backends.worker import BackendRecovered, BackendUnavailable, BackendWarning, TapRefused, TapsDelivered
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.web.http import Response
 from tests.unit.gateway.backends.test_worker import UNANSWERED, Shop, open_rig

@@ -17,13 +17,14 @@ import h11
 import pytest
 import trio
 
+from gateway.backends.cursors import rewind_cursors
 from gateway.backends.delivery import DEAD_LETTER_S_MAX, RETRY_AFTER_S_MAX, RETRY_S_MAX, DeliveryPolicy
 from gateway.backends.ledger_updater import SLICE_ENTRIES, LedgerUpdater, open_ledger_updater
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
-from gateway.backends.outbox import rewind_cursors
+from gateway.backends.notices import BackendNotice, BackendUnavailable, TapRefused, TapsDelivered
 from gateway.backends.secret import SECRET_FILE, format_secret, read_secrets, signature_header
 from gateway.backends.webhook import WebhookBackend
-from gateway.backends.worker import BackendNotice, BackendUnavailable, DeliveryWorker, TapRefused, TapsDelivered
+from gateway.backends.worker import DeliveryWorker
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
 from mesh.core.kinds import Role
@@ -331,7 +332,7 @@ async def test_batch_in_flight_does_not_advance_a_rewound_cursor(tmp_path):
 async def test_resend_since_covers_taps_delivered_after_a_backup(tmp_path, monkeypatch):
     async with open_rig(tmp_path, Shop()) as rig:
         for now_s in (1000.0, 5000.0):
-            monkeypatch.setattr("gateway.backends.outbox.time.time", lambda now_s=now_s: now_s)
+            monkeypatch.setattr("gateway.backends.cursors.time.time", lambda now_s=now_s: now_s)
             await rig.worker.run_round()
         for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
             assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]

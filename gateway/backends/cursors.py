@@ -1,0 +1,174 @@
+"""The delivery state of each backend in an outbox: its cursor, dead letters and committed batches.
+
+An outbox is a table with one row per tap or sale, and a change number that increases with every update. A backend
+therefore needs only a cursor (the column `told`): rows with higher numbers are queued, in that order, and a row that
+changes while queued is delivered once. Rewinding the cursor resends rows. The table `refused` lists dead letters. A
+backend has a different `address` key in each outbox, so the outboxes share these tables.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Final, Generic, Protocol, TypeVar
+
+import apsw
+
+from gateway.backends.journal import BatchJournal
+from gateway.settlement.database import BUSY_MS, select, transaction
+from gateway.upstreams.addresses import display_name
+from mesh.errors import LocalError, StorageError
+
+_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS progress (
+    address TEXT NOT NULL, unix_s REAL NOT NULL, told INTEGER NOT NULL, PRIMARY KEY (address, unix_s)
+) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS refused (
+    address TEXT NOT NULL, name BLOB NOT NULL, answer TEXT NOT NULL, PRIMARY KEY (address, name)
+) WITHOUT ROWID;
+"""
+PROGRESS_INTERVAL_S: Final = 60.0
+"""The interval between cursor snapshots, which is the resolution of `resend --since`."""
+_REWIND: Final = """
+UPDATE backend SET told = coalesce((
+    SELECT told FROM progress WHERE progress.address = backend.address AND unix_s <= ? ORDER BY unix_s DESC LIMIT 1
+), 0) WHERE address = ?
+"""
+
+
+class Change(Protocol):
+    """A row of an outbox."""
+
+    @property
+    def number(self) -> int: ...
+
+    @property
+    def id(self) -> bytes: ...
+
+
+ChangeT = TypeVar("ChangeT", bound=Change)
+
+
+class Outbox(ABC, Generic[ChangeT]):
+    """The queues of all backends over one `table`, with the columns `change` and `name`. Writes commit at once."""
+
+    def __init__(self, db: apsw.Connection, table: str, schema: str) -> None:
+        self._db = db
+        self._table = table
+        # CROSS JOIN makes SQLite scan the short list, not the outbox.
+        self._dead_letters = f"refused CROSS JOIN {table} USING (name) WHERE address = ?"
+        with transaction(db):
+            db.execute(schema + _TABLES)
+            self.journal = BatchJournal(db)
+        ((newest,),) = select(db, f"SELECT coalesce(max(change), 0) FROM {table}")
+        self.newest: int = newest
+        """The number of the newest change."""
+
+    @abstractmethod
+    def changes_after(self, change: int, limit: int) -> list[ChangeT]:
+        """Return up to `limit` changes with a number above `change`, oldest first."""
+
+    def queued(self, address: str, limit: int) -> list[ChangeT]:
+        """Return up to `limit` changes after the backend's cursor, oldest first."""
+        return self.changes_after(self.cursor(address), limit)
+
+    def newest_up_to(self, address: str, change: int) -> list[ChangeT]:
+        """Return the newest change up to `change` that is not a dead letter of this backend, if there is one."""
+        query = (
+            f"SELECT change FROM {self._table} AS queued WHERE change <= ? AND NOT EXISTS "
+            "(SELECT 1 FROM refused WHERE address = ? AND refused.name = queued.name) ORDER BY change DESC LIMIT 1"
+        )
+        found = select(self._db, query, (change, address))
+        return self.changes_after(found[0][0] - 1, 1) if found else []
+
+    def count_dead_letters(self, address: str) -> int:
+        """Count a backend's dead letters, except those that are queued for normal delivery again."""
+        query = f"SELECT count(*) FROM {self._dead_letters} AND change <= ?"
+        return int(select(self._db, query, (address, self.cursor(address)))[0][0])
+
+    def count_undelivered(self, address: str) -> int:
+        """Count the events that a backend lacks, including dead letters."""
+        return self.count_queued(address) + self.count_dead_letters(address)
+
+    def count_queued(self, address: str) -> int:
+        """Count the events after the backend's cursor."""
+        query = f"SELECT count(*) FROM {self._table} WHERE change > ?"
+        ((count,),) = select(self._db, query, (self.cursor(address),))
+        assert isinstance(count, int)
+        return count
+
+    def cursor(self, address: str) -> int:
+        """Return the change number up to which the backend has everything except its dead letters."""
+        matches = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
+        return matches[0][0] if matches else 0
+
+    def mark_delivered(self, address: str, since: int, changes: Sequence[Change], checkpoint: str) -> None:
+        """Record that a backend committed `changes`. The cursor advances over them if it is still at `since`."""
+        with transaction(self._db):
+            self._advance_cursor(address, since, changes[-1].number)
+            if checkpoint:
+                self.journal.append(address, checkpoint, changes[0].number)
+            delivered = [(address, change.id) for change in changes]
+            self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", delivered)
+
+    def add_dead_letter(self, address: str, since: int, change: int, name: bytes, error: str) -> None:
+        """Keep a rejected event for later retries, and advance the cursor past it."""
+        with transaction(self._db):
+            self._advance_cursor(address, since, change)
+            self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, name, error))
+
+    def dead_letter_ids(self, address: str) -> list[bytes]:
+        """Return the ids of a backend's dead letters, oldest first."""
+        query = f"SELECT name FROM {self._dead_letters} ORDER BY change"
+        return [name for (name,) in select(self._db, query, (address,))]
+
+    def next_dead_letter(self, address: str, after: int) -> list[ChangeT]:
+        """Return the first dead letter after change `after`, unless it is queued for normal delivery anyway."""
+        query = f"SELECT min(change) FROM {self._dead_letters} AND change > ? AND change <= ?"
+        ((change,),) = select(self._db, query, (address, after, self.cursor(address)))
+        return [] if change is None else self.changes_after(change - 1, 1)
+
+    def roll_back(self, address: str, checkpoint: str) -> None:
+        """Queue again everything that a backend acknowledged after `checkpoint`."""
+        with transaction(self._db):
+            cursor = self.journal.roll_back(address, checkpoint)
+            for table in ("backend", "progress"):  # Also `progress`, or `resend --since` could skip the lost events.
+                self._db.execute(f"UPDATE {table} SET told = min(told, ?) WHERE address = ?", (cursor, address))
+
+    def reset_cursors(self, addresses: Iterable[str]) -> None:
+        with transaction(self._db):
+            self._db.executemany("INSERT OR REPLACE INTO backend VALUES (?, 0)", [(key,) for key in addresses])
+
+    def _advance_cursor(self, address: str, since: int, change: int) -> None:
+        """Compare and set the cursor, so that a concurrent rewind is not overwritten."""
+        if self.cursor(address) == since < change:
+            self._db.execute("INSERT OR REPLACE INTO backend VALUES (?, ?)", (address, change))
+            now_s = time.time()
+            matches = select(self._db, "SELECT max(unix_s) FROM progress WHERE address = ?", (address,))
+            if matches[0][0] is None or not 0 <= now_s - matches[0][0] < PROGRESS_INTERVAL_S:
+                self._db.execute("INSERT OR REPLACE INTO progress VALUES (?, ?, ?)", (address, now_s, change))
+
+
+def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
+    """Rewind the named backends, or all if `names` is empty, to Unix time `since_s`. Return their display names.
+
+    The forwarding program may have the file open. Raises `LocalError` if no backend matches.
+    """
+    if not path.exists():
+        raise LocalError(f"this device has not delivered to any backend yet: there is no {path}")
+    try:
+        with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
+            db.set_busy_timeout(BUSY_MS)
+            known = [address for (address,) in select(db, "SELECT address FROM backend ORDER BY address")]
+            chosen = [address for address in known if not names or display_name(address) in names]
+            db.executemany(_REWIND, [(since_s, address) for address in chosen])
+    except apsw.Error as error:
+        raise StorageError(f"{path} cannot be written ({error}); nothing was changed") from error
+    if not chosen:
+        known_names = ", ".join(dict.fromkeys(map(display_name, known))) or "no backend"
+        raise LocalError(f"this device delivers to {known_names}, and not to {', '.join(names)}; nothing was changed")
+    return list(dict.fromkeys(map(display_name, chosen)))

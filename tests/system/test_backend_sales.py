@@ -1,0 +1,149 @@
+"""Sales delivered by real gateways to the example receiver in docs/BACKENDS.md, and to a real PostgreSQL server."""
+
+import json
+import re
+from collections import Counter
+
+import pytest
+
+from gateway.backends.postgres_tables import SALES, TAPS
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Tender
+from tests.factory import Wristband
+from tests.ondisk.event import wait_until
+from tests.programs import Program, run_ok
+from tests.released import RELEASES, unpack
+from tests.sale_events import VOUCHER, sale_body
+from tests.system.commands import GATEWAY, TAPMESH
+from tests.system.postgres import postgres
+from tests.system.processes import LOOPBACK, own_venue
+from tests.system.shop import BAR, PAGE, Bar, shop
+from tests.system.test_backends import gateway, secret_of
+
+OTHER_METHODS = {PaymentMethod.CASH: b"", PaymentMethod.CARD: b"approved", PaymentMethod.VOUCHER: VOUCHER}
+
+
+class Register(Bar):
+    receipts = 0
+
+    def sell_beers(self, rounds):
+        """In each round, sell three beers for 2.00 by wristband and 4.00 in cash, by card and by voucher."""
+        band = Wristband(self.venue, self.receipts)
+        entries = [(Kind.TAP, self._tap(band, Operation.ISSUE, 600 * rounds).encode())]
+        for method, reference in [*OTHER_METHODS.items()] * rounds:
+            self.receipts += 1
+            tap = self._tap(band, Operation.SALE, 200)
+            tenders = [Tender(PaymentMethod.WRISTBAND, 200, tap.tap_id), Tender(method, 400, reference)]
+            entries += [(Kind.TAP, tap.encode()), (Kind.SALE, sale_body(self.receipts, tenders=tenders).encode())]
+        self.append(*entries)
+        self.expected += Counter(cash=600 * rounds, sales=600 * rounds)
+
+
+@pytest.fixture
+def register(tmp_path):
+    register = Register(own_venue(), tmp_path)
+    register.open_event()
+    return register
+
+
+@pytest.fixture
+def server(require_program):
+    with postgres(require_program) as server:
+        yield server
+
+
+def until_delivered(program):
+    wait_until(lambda: program.request("status", "status")["remaining"] == 0)
+
+
+def options(register):
+    return "--dir", register.directory, "--zone", "north", "--no-mdns", "--json", *LOOPBACK
+
+
+def documented_sql():
+    """Return the queries and the table definition in the section on sales."""
+    section = PAGE.read_text(encoding="utf-8").partition("\n## Sales\n")[2].partition("\n## ")[0]
+    queries, definition = re.findall(r"^```sql\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
+    return queries.split(";")[:-1], definition
+
+
+def test_receiver_gets_earlier_sales_once_the_option_is_added_despite_a_kill(register, tmp_path):
+    register.sell_beers(35)
+    with shop(tmp_path, secret_of(register.directory)) as backend:
+        backend.open()
+        with gateway(register, backend.address) as program:
+            until_delivered(program)
+        assert backend.sales() == []
+        with gateway(register, f"sales+{backend.address}") as program:
+            assert program.until("told")["taps"] == 0
+            program.kill()
+        register.sell_beers(1)
+        with (register.directory / "device.toml").open("a", encoding="utf-8") as settings:
+            settings.write(f'upstream = "sales+{backend.address}"\n')
+        with Program(TAPMESH, "gateway", "run", *options(register)) as program:
+            until_delivered(program)
+            assert backend.accounts() == register.expected
+            assert sorted(sale["receipt"] for sale in backend.sales()) == list(range(1, 109))
+            assert VOUCHER.decode() not in json.dumps(backend.sales())
+
+
+@pytest.mark.full
+def test_local_ledger_moves_between_a_release_and_this_version(register, tmp_path):
+    release = unpack(RELEASES[-1], tmp_path / "release")
+    with shop(tmp_path, secret_of(register.directory)) as backend:
+        backend.open()
+        for _ in range(2):
+            register.sell_beers(1)
+            with Program(GATEWAY, "run", *options(register), "--upstream", backend.address, tree=release) as program:
+                while program.until("told") and backend.accounts() != register.expected:
+                    pass
+            register.sell_beers(1)
+            with gateway(register, f"sales+{backend.address}") as program:
+                until_delivered(program)
+            assert (backend.accounts(), len(backend.sales())) == (register.expected, register.receipts)
+
+
+@pytest.mark.full
+def test_documented_sums_hold_after_the_table_is_lost_and_with_a_rejected_sale(register, server):
+    register.sell_beers(5)
+    by_method, by_product = documented_sql()[0]
+    with gateway(register, f"sales+{server.address()}") as program:
+        until_delivered(program)
+        assert not [line for line in program.seen if line["event"] == "unreachable"]
+        server.execute("TRUNCATE tapmesh_sale; ALTER TABLE tapmesh_sale ADD CONSTRAINT unlucky CHECK (receipt <> 13)")
+        assert program.until("rolled_back")["remaining"] == 15
+        refused = program.until("refused")["sale"]
+        (letter,) = run_ok(GATEWAY, "dead-letters", "--dir", register.directory, "--json").splitlines()
+        assert json.loads(letter)["sale"] == refused and program.request("status", "status")["refused"] == [refused]
+        server.execute("ALTER TABLE tapmesh_sale DROP CONSTRAINT unlucky")
+        run_ok(GATEWAY, "resend", "--dir", register.directory, "--upstream", f"sales+{server.address()}")
+        until_delivered(program)
+    others = {method.name.lower() for method in OTHER_METHODS}
+    assert set(server.execute(by_method)) == {(BAR, "wristband", 3000), *((BAR, method, 2000) for method in others)}
+    assert set(server.execute(by_product)) == {
+        (None, 2000, "wristband", 15, 3000, 510),
+        (None, 2000, "cash", 0, 2000, 330),
+        (None, 2000, "card", 0, 2000, 330),
+        (None, 2000, "voucher", 0, 2000, 330),
+    }
+    linked = "SELECT sum(amount) FROM tapmesh_sale JOIN tapmesh_tap ON tap = payments -> 0 ->> 'tap'"
+    assert server.execute(linked) == [(3000,)]
+
+
+@pytest.mark.full
+def test_role_that_may_not_create_the_table_gets_taps_and_the_documented_sql(register, server):
+    grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
+    server.execute("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC", TAPS.definition, grant)
+    register.sell_beers(1)
+    with gateway(register, f"sales+{server.address('taps')}") as program:
+        error = program.first("unreachable")["text"]
+        assert SALES.definition in error and "GRANT SELECT, INSERT, UPDATE ON tapmesh_sale" in error
+        wait_until(lambda: server.count_taps() == 4)
+        status = program.request("status", "status")
+        assert not status["reached"] and status["remaining"] >= 3
+        definition = documented_sql()[1]
+        assert definition.startswith(SALES.definition)
+        server.execute(definition)
+        until_delivered(program)
+    assert server.execute("SELECT count(*), sum(total) FROM tapmesh_sale") == [(3, 1800)]
