@@ -58,6 +58,8 @@ def audit(directory: Path, root: VenueRoot) -> AuditResult:
             ]
             if _stock_from_entries(original) != _stock_from_entries(rebuilt):
                 differences.append("stock: the recorded sales do not match the entries")
+            if original.posted_by_log() != rebuilt.posted_by_log():
+                differences.append("taps: the stored amounts do not match the entries")
             if original.heads() != rebuilt.heads():
                 differences.append("heads: the stored heads do not match the entries")
             return AuditResult(rebuilt.totals().entries, tuple(differences))

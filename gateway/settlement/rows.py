@@ -249,6 +249,13 @@ class LedgerRows(Protocol):
         """Return (wristband id, balance) for positive balances, largest first, then by id."""
         ...
 
+    def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
+        """Return (log, operation, amount) subtotals of `account`.
+
+        Wristbands stored as lines contribute those lines. The others contribute their taps with these `operations`.
+        """
+        ...
+
     def irregular_cards(self) -> list[bytes]:
         """Return the wristbands that are stored as lines. Every tap of the others is posted as it was signed."""
         ...

@@ -6,13 +6,15 @@ The ledger decides which taps are posted, so that the wristband account of every
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
 from gateway.settlement.accounts import WristbandAccounts
 from gateway.settlement.ingest import BAD_SIGNATURE
 from gateway.settlement.ledger import CONTRA_ACCOUNT
 from gateway.settlement.logs import LedgerLog, LedgerLogs
+from gateway.settlement.rebuild import has_current_postings
 from gateway.settlement.rows import LedgerRows
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
@@ -29,6 +31,7 @@ from mesh.views.sales.log_order import money_logs
 
 _POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT})
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
+_PAGE_ENTRIES: Final = 2000
 
 
 class RegisterShift(NamedTuple):
@@ -40,9 +43,10 @@ class RegisterShift(NamedTuple):
 
 
 class SalesJournalReader:
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts, *, is_current: bool) -> None:
-        """`is_current` is False for a ledger that awaits a rebuild, whose stored verdicts cannot be relied on."""
-        self._rows, self._logs, self._accounts, self._is_current = rows, logs, accounts, is_current
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
+        self._rows, self._logs, self._accounts = rows, logs, accounts
+        self._is_current = has_current_postings(rows, logs)
+        """If False, the stored postings and verdicts cannot be relied on, and everything is validated again."""
 
     def shifts(self) -> Iterator[RegisterShift]:
         """Yield the shifts that have records, by register name and then oldest first."""
@@ -52,7 +56,8 @@ class SalesJournalReader:
             if log.lane is Lane.MONEY and log.certificate.roles & SELLING:
                 registers[log.certificate.name, log.certificate.serial].append(log)
         for (name, serial), logs in sorted(registers.items()):
-            entries = (entry for log in money_logs(logs) for entry in self._entries(log, unposted[log.number]))
+            pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
+            entries = chain.from_iterable(pages)
             for day, signed, records in days_of_shifts(post_shifts(entries, name, serial, deduplicate=True)):
                 if records:
                     yield RegisterShift(logs[0].certificate, day, signed, records)
@@ -71,23 +76,28 @@ class SalesJournalReader:
                     unposted[tx.log].add(tx.entry_id)
         return unposted
 
-    def _entries(self, log: LedgerLog, unposted: set[bytes]) -> list[Fields]:
-        """Return a log's entries that the journal posts, branch by branch."""
+    def _entries(self, log: LedgerLog, unposted: set[bytes]) -> Iterator[list[Fields]]:
+        """Yield a log's entries that the journal posts, a page at a time."""
         quarantined = (row.id for row in self._rows.set_aside(log.number) if row.reason != BAD_SIGNATURE)
         excluded = unposted | {entry_id[:HASH_PREFIX_BYTES] for entry_id in quarantined}
-        chains = [self._logs.chain(log, head.position, 0) for head in sorted(log.heads, key=lambda head: head.position)]
-        stored = {entry_id: data for chain in chains for entry_id, data in chain}
-        if excluded:
-            stored = {
-                entry_id: data for entry_id, data in stored.items() if entry_id[:HASH_PREFIX_BYTES] not in excluded
-            }
         validated = _VALIDATED_ON_ARRIVAL if self._is_current else frozenset()
-        return [
-            fields
-            for data in stored.values()
-            if (fields := decode_validated(data))[KIND] in validated
-            or (fields[KIND] in _POSTED_KINDS and self._is_valid(log, data))
-        ]
+        for page in self._pages(log):
+            yield [
+                fields
+                for entry_id, data in page
+                if not (excluded and entry_id[:HASH_PREFIX_BYTES] in excluded)
+                if (fields := decode_validated(data))[KIND] in validated
+                or (fields[KIND] in _POSTED_KINDS and self._is_valid(log, data))
+            ]
+
+    def _pages(self, log: LedgerLog) -> Iterator[Iterable[tuple[bytes, bytes]]]:
+        """Yield a log's (id, entry) pairs in order. A forked log is read branch by branch, with each entry once."""
+        tips = sorted(head.position for head in log.heads)
+        if log.is_forked:
+            yield dict(chain.from_iterable(self._logs.chain(log, tip, 0) for tip in tips)).items()
+        else:
+            for first_seq in range(0, tips[0].seq + 1, _PAGE_ENTRIES):
+                yield self._logs.chain(log, tips[0], first_seq, entries_max=_PAGE_ENTRIES)
 
     def _is_valid(self, log: LedgerLog, data: bytes) -> bool:
         return validation_error(decode_entry(data), log.genesis, self._logs.root) is None

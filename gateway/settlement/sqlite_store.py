@@ -221,10 +221,6 @@ class SqliteRows:
         return [wristband for (wristband,) in database.select(self._db, "SELECT card FROM sums WHERE seen IS NULL")]
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
-        """Return (log, operation, amount) subtotals of `account`. Released API that no report uses.
-
-        Wristbands stored as lines contribute those lines. The others contribute their taps with these `operations`.
-        """
         query = _POSTED.format(operations=", ".join("?" * len(operations)))
         return database.select(self._db, query, (int(account), *operations))
 

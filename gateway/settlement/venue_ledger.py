@@ -11,11 +11,12 @@ from gateway.settlement import closing, results
 from gateway.settlement.accounts import WristbandAccounts
 from gateway.settlement.drawers import register_drawers
 from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
+from gateway.settlement.ledger import CONTRA_ACCOUNT, Account
 from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.missing_taps import find_missing_taps
 from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.posted_amounts import WristbandHistory
-from gateway.settlement.rebuild import current_rules_row, replay_entries
+from gateway.settlement.rebuild import current_rules_row, has_current_postings, replay_entries
 from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow, RulesRow
 from gateway.settlement.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest
@@ -352,7 +353,7 @@ class VenueLedger:
 
     def shifts(self) -> Iterator[RegisterShift]:
         """Yield the totals and postings of every register's shifts, by register name and then oldest first."""
-        return SalesJournalReader(self._rows, self._logs, self._accounts, is_current=self.is_up_to_date).shifts()
+        return SalesJournalReader(self._rows, self._logs, self._accounts).shifts()
 
     def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0) -> TakingsReport:
         """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
@@ -364,13 +365,22 @@ class VenueLedger:
     def sold_by_device(self) -> list[results.DeviceSales]:
         return self.takings().sold_by_device()
 
+    def posted_by_log(self) -> Counter[tuple[bytes, Account, int]]:
+        """Return the stored sales and top-up postings by log id, account and operation, for an audit."""
+        totals: Counter[tuple[bytes, Account, int]] = Counter()
+        for account in (Account.VENUE_SALES, Account.TOP_UP_CASH):
+            operations = [operation for operation, contra in CONTRA_ACCOUNT.items() if contra is account]
+            for log, operation, amount_minor in self._rows.posted(account, operations):
+                totals[self._logs.contexts[log].log_id, account, operation] += abs(amount_minor)
+        return totals
+
     def cashier_names(self) -> dict[int, str]:
         """Return the names of current and former cashiers by number."""
         return cashier_names(self._logs.read_staff_lists().known())
 
     def wristband_balances(self) -> dict[bytes, int]:
         """Return the balances that are not zero. One can be negative if a top-up's entry is missing."""
-        if not self.is_up_to_date:
+        if not has_current_postings(self._rows, self._logs):
             balances = ((history.card, history.books.account.balance_minor) for history in self.cards())
             return {wristband: balance for wristband, balance in balances if balance}
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}

@@ -115,6 +115,7 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
         return
     if number is None:
         yield from _days_table(journal.days, currency)
+        yield from _without_receipt_lines(journal.days, currency)
         selected = next((daily for daily in reversed(journal.days) if daily.lines), None)
     else:
         selected = next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
@@ -153,6 +154,15 @@ def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str
         )
         yield row(name, [daily], daily.day.difference_minor) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
     yield row("all", days, sum(daily.day.difference_minor or 0 for daily in days))
+
+
+def _without_receipt_lines(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
+    for label, amount_minor in (
+        ("sold to wristbands", sum(daily.day.unitemised_minor for daily in days)),
+        ("refunded to wristbands", sum(daily.day.credits_minor for daily in days)),
+    ):
+        if amount_minor:
+            yield f"{label} without a receipt, and not in this table: {format_plain_amount(amount_minor, currency)}"
 
 
 def _net_paid_minor(daily: ReportedDay, method: PaymentMethod) -> int:

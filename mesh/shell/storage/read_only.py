@@ -10,7 +10,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
-from mesh.core.codec import decode_validated
+from mesh.core.codec import array_header, decode_validated
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane
@@ -201,7 +201,7 @@ class StoreInspector:
 def _may_affect_trust(batch: StoredBatch) -> bool:
     """Return False if a quick look finds no fork proof or revocation. Most control entries are acknowledgements."""
     try:
-        entries = split_batch(batch.last_seq - batch.first_seq + 1, batch.blob)
+        entries = decode_validated(array_header(batch.last_seq - batch.first_seq + 1) + batch.blob)
         return any(decode_validated(entry)[KIND] in _TRUST_KINDS for entry in entries)
     except (PeerError, LookupError, TypeError):
         return True

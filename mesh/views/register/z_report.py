@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.core.text import printable
 from mesh.entries.definition import DisplayValue
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import DiscountReason
@@ -147,7 +148,7 @@ class _Sections:
             (_("Put in"), drawer.put_in_minor),
         )
         for amount, note in drawer.taken_out:
-            yield _row(" " + (note or self.translate(_("Taken out")))[:18], self._money(-amount))
+            yield _row(" " + (printable(note) or self.translate(_("Taken out")))[:18], self._money(-amount))
         if drawer.counted_minor is not None:
             yield self._amount(_("Expected"), self.day.expected_minor)
             yield self._amount(_("Counted"), drawer.counted_minor)

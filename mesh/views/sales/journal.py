@@ -20,6 +20,7 @@ from mesh.entries.sale import LineKind, OrderLine
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import decode_abort
 from mesh.entries.till import TillAction, TillBody, decode_till
+from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.sales.postings import Postings, SalesAccount, receipt_postings, rounding_postings, transfer
 
 CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
@@ -73,7 +74,7 @@ class Journal:
         self._signed_in: int | None = None
         self._supplement: tuple[bytes, int, Supplement] | None = None
         """The latest supplement, after the log id and seq of the entry that it describes."""
-        self._seen: set[object] | None = set() if deduplicate else None
+        self._seen: set[bytes] | None = set() if deduplicate else None
         self._aborted: set[bytes] = set()
         self._unmatched: dict[bytes, _Unmatched] = {}
         """By tap id, until :meth:`flush` posts them."""
@@ -109,7 +110,7 @@ class Journal:
         self._unmatched.clear()
         return tuple(records)
 
-    def _is_duplicate(self, key: object) -> bool:
+    def _is_duplicate(self, key: bytes) -> bool:
         if self._seen is None:
             return False
         if key in self._seen:
@@ -119,9 +120,9 @@ class Journal:
 
     def _post_tap(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         tap_id, operation, amount_minor, _, written = decode_validated(body)[:5]
-        if self._is_duplicate((tap_id, written)):
+        if self._is_duplicate(tap_id + written[:RECORD_BYTES]):
             return ()
-        cashier = self._signed_in or 0 if supplement is None else supplement.cashier
+        cashier = (self._signed_in or 0) if supplement is None else supplement.cashier
         if operation in _PAYMENT_OPERATIONS:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]
             self._add_unmatched(tap_id, (account, sign * amount_minor, quantity, cashier, time_ms))
@@ -193,7 +194,7 @@ class Journal:
 
     def _add_unmatched(self, tap_id: bytes, payment: _Unmatched) -> None:
         if (earlier := self._unmatched.get(tap_id)) is not None:
-            payment = (earlier[0], earlier[1] + payment[1], *earlier[2:])
+            payment = (payment[0], earlier[1] + payment[1], *payment[2:])
         self._unmatched[tap_id] = payment
 
 
