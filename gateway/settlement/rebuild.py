@@ -31,9 +31,14 @@ def current_rules_row(logs: LedgerLogs) -> RulesRow:
 
 
 def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
-    """Return True if a rebuild would change no posting and no quarantine verdict, although it may change the stock."""
+    """Return True if a rebuild would change no posting and no quarantine verdict."""
     versions = range(_TAP_RULES_VERSION, POSTING_RULES_VERSION + 1)
     return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
+
+
+def has_current_stock(rows: LedgerRows, logs: LedgerLogs) -> bool:
+    """Return True if a rebuild would not change the stored stock movements either."""
+    return rows.held(RulesRow) == [current_rules_row(logs)]
 
 
 def replay_entries(

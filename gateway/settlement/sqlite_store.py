@@ -268,7 +268,7 @@ class SqliteLedger(VenueLedger):
         except (apsw.Error, PeerError, StorageError) as error:
             database.close(self._db)
             raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error
-        if not read_only and not (self.is_up_to_date and has_current_schema):
+        if not read_only and (self.needs_rebuild or not has_current_schema):
             self.book_anew(progress)
 
     def close(self) -> None:

@@ -10,18 +10,22 @@ so rebuilds and backups preserve their rows.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import TypeAlias
 
+from gateway.settlement.log_contents import classify_entries
 from gateway.settlement.logs import LedgerLogs
 from gateway.settlement.rows import LedgerRows, OrderRow
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import SELLING
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.stock import StockKey
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
 from mesh.views.lists.catalogue import product_name
-from mesh.views.lists.stock import StockLevel, kept_by_receipt, shortfalls
+from mesh.views.lists.stock import StockLevel, StockMovement, kept_by_receipt, shortfalls
 
 
 class InvalidShopOrder(PeerError):
@@ -85,6 +89,24 @@ class ProductStock:
         return [(buyer, quantity) for (buyer, _), quantity in zip(self.line, self.lacked, strict=True) if quantity]
 
 
+MovementLookup: TypeAlias = Callable[[str, int], Iterable[StockMovement]]
+"""Returns the movements of a product at a bar."""
+
+
+def read_movements(rows: LedgerRows, logs: LedgerLogs) -> dict[StockKey, list[StockMovement]]:
+    """Derive the movements from the entries, for a read-only ledger that stored them under earlier rules."""
+    unique: dict[tuple[str, int, bytes], StockMovement] = {}
+    for log in (log for log in logs.by_id.values() if log.lane is Lane.MONEY):
+        entries = (decode_entry(data) for _, data in rows.entries(log.number))
+        sales = ((entry.seq, entry.id, entry.kind, entry.body) for entry in entries if entry.kind == Kind.SALE)
+        for movement in classify_entries(log, sales, logs.root).stock_withdrawals:
+            unique[movement[:3]] = min(movement, unique.get(movement[:3], movement))
+    movements: defaultdict[StockKey, list[StockMovement]] = defaultdict(list)
+    for movement in unique.values():
+        movements[movement.bar, movement.product].append(movement)
+    return movements
+
+
 class LedgerStock:
     """The stock levels and shop orders of one ledger."""
 
@@ -113,7 +135,7 @@ class LedgerStock:
         delivered = self._logs.stock.delivered()
         if key not in delivered:
             raise InvalidShopOrder(f"no {request.product} was ever delivered to a bar {request.bar!r}")
-        level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key)))
+        level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key, self._rows.taken)))
         state = ShopOrderState.TAKEN if level.left >= request.quantity else ShopOrderState.REFUSED
         remaining = level.left - request.quantity if state is ShopOrderState.TAKEN else level.left
         return self._new_order(request.order, state, request.bar, key[1], request.product, request.quantity, remaining)
@@ -160,12 +182,15 @@ class LedgerStock:
 
     # -- Stock levels ----------------------------------------------------------------------------------------------
 
-    def levels(self) -> list[ProductStock]:
+    def levels(self, taken: MovementLookup) -> list[ProductStock]:
         """Return the stock of every delivered product, sorted by bar and product."""
         names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
         stocks = [
             ProductStock(
-                names[key[0]], product_name(self._logs.catalogue, key[1]), delivered, tuple(self._withdrawals(key))
+                names[key[0]],
+                product_name(self._logs.catalogue, key[1]),
+                delivered,
+                tuple(self._withdrawals(key, taken)),
             )
             for key, delivered in self._logs.stock.delivered().items()
         ]
@@ -183,7 +208,7 @@ class LedgerStock:
             }
         )
 
-    def _withdrawals(self, key: StockKey) -> list[tuple[int | str, int]]:
+    def _withdrawals(self, key: StockKey, taken: MovementLookup) -> list[tuple[int | str, int]]:
         """Return the bar's sales by receipt number, then the shop's orders in arrival order."""
         orders = self._active_orders.get(key, {}).values()
-        return [*kept_by_receipt(self._rows.taken(*key)), *((order.id, order.quantity) for order in orders)]
+        return [*kept_by_receipt(taken(*key)), *((order.id, order.quantity) for order in orders)]

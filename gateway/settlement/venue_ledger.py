@@ -16,10 +16,10 @@ from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.missing_taps import find_missing_taps
 from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.posted_amounts import WristbandHistory
-from gateway.settlement.rebuild import current_rules_row, has_current_postings, replay_entries
-from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow, RulesRow
+from gateway.settlement.rebuild import current_rules_row, has_current_postings, has_current_stock, replay_entries
+from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow
 from gateway.settlement.sales_journal import RegisterShift, SalesJournalReader
-from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest
+from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
 from gateway.settlement.takings import TakingsReport, compute_takings
 from gateway.settlement.usage import heads_that_fit
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
@@ -57,7 +57,7 @@ class VenueLedger:
         self._ingest = LedgerIngest(rows, root, self._logs, self._checks)
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks)
         self._stock = LedgerStock(rows, self._logs)
-        self.is_up_to_date = rows.held(RulesRow) == [current_rules_row(self._logs)]
+        self.is_up_to_date = has_current_postings(rows, self._logs)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = {
             (log.log_id, head.branch): None
@@ -78,6 +78,11 @@ class VenueLedger:
                 if not head.is_verified:
                     self._unverified[log_id, head.branch] = None
         return outcomes
+
+    @property
+    def needs_rebuild(self) -> bool:
+        """True if :meth:`book_anew` must be called before the first write."""
+        return not has_current_stock(self._rows, self._logs)
 
     def begin_epoch(self) -> None:
         """Durably begin a new epoch, keeping every entry."""
@@ -296,7 +301,10 @@ class VenueLedger:
 
     def stock(self) -> list[ProductStock]:
         """Return the stock levels, sorted by bar and product."""
-        return self._stock.levels()
+        if not self.needs_rebuild:
+            return self._stock.levels(self._rows.taken)
+        movements = read_movements(self._rows, self._logs)
+        return self._stock.levels(lambda bar, product: movements.get((bar, product), ()))
 
     def bars_behind(self) -> list[str]:
         """Return the names of bars with missing entries, whose stock may be lower than reported."""
@@ -380,7 +388,7 @@ class VenueLedger:
 
     def wristband_balances(self) -> dict[bytes, int]:
         """Return the balances that are not zero. One can be negative if a top-up's entry is missing."""
-        if not has_current_postings(self._rows, self._logs):
+        if not self.is_up_to_date:
             balances = ((history.card, history.books.account.balance_minor) for history in self.cards())
             return {wristband: balance for wristband, balance in balances if balance}
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}

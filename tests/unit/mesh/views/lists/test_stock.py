@@ -286,7 +286,8 @@ def test_invalid_sale_is_quarantined_and_uses_no_stock(ledger: SqliteLedger) -> 
     assert ledger.stock()[0].left == 7
 
 
-def test_upgrade_rebuilds_the_stock(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", [2, POSTING_RULES_VERSION - 1])
+def test_upgrade_rebuilds_the_stock(tmp_path: Path, version: int) -> None:
     path = tmp_path / "settlement.db"
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
         bar = stocked(ledger, beers=3)
@@ -294,12 +295,12 @@ def test_upgrade_rebuilds_the_stock(tmp_path: Path) -> None:
         ledger.accept(offered(bar.logs))
         before = ledger.stock()
     with closing(apsw.Connection(str(path))) as database:
-        database.execute(
-            "DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (POSTING_RULES_VERSION - 1,)
-        )
+        database.execute("DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (version,))
     with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
-        assert not ledger.is_up_to_date
+        assert (ledger.needs_rebuild, ledger.is_up_to_date) == (True, version > 2)
+        assert ledger.stock() == before
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
+        assert not ledger.needs_rebuild
         assert ledger.stock() == before
         assert before[0].left == 1
 
