@@ -1,7 +1,8 @@
 """The till commands `reissue` (move an account to a new wristband) and `correct` (restore a wristband's balance).
 
-Both verify the signed records that appear in other taps but have no entry of their own. Payments at a reader that
-failed are therefore deducted, and taps that it aborted are not (:mod:`mesh.views.wristbands.statement`).
+Both consider the records that have no entry of their own: those that appear in other taps and in earlier reissues, and
+those that this till has read. Payments at a reader that is out of reach are therefore deducted, and taps that it
+aborted are not (:mod:`mesh.views.wristbands.statement`).
 
 `reissue 3f9a-77c2 not 2` first appends a reimbursement for side 2 of a double spend (:mod:`reader.register.dispute`).
 A power cut between the two steps loses nothing, and the command can be repeated.
@@ -9,14 +10,13 @@ A power cut between the two steps loses nothing, and the command can be repeated
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError
 from mesh.messages import _, join, join_with_word, sentences, with_full_stop
 from mesh.shell.devices.device import Device
@@ -25,8 +25,8 @@ from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.reissues import outgoing_reissues, record_after_reissue
 from mesh.views.wristbands.statement import (
     AccountStatement,
+    WitnessedRecord,
     account_statement,
-    identify_signer,
     missing_writes,
     records_read,
     records_replaced,
@@ -46,21 +46,27 @@ class CannotReissue(LocalError):
     """The account cannot be moved or corrected now, and nothing was changed."""
 
 
-async def parse_account_command(line: str, device: Device, last: LastPresented) -> NewOrder | None:
-    """Return the order for a `reissue` or `correct` command, or None for any other line."""
+async def parse_account_command(
+    line: str, device: Device, last: LastPresented, sighted: Callable[[bytes], Sequence[bytes]] = lambda card: ()
+) -> NewOrder | None:
+    """Return the order for a `reissue` or `correct` command, or None for any other line.
+
+    `sighted` returns the records that this till has read from a wristband.
+    """
     match line.lower().split():
         case ["reissue", *number, "not", side]:
             card = _select_wristband(number, device, last)
             await reimburse_side(device, card, side)
-            return await _reissue(device, card)
+            return await _reissue(device, card, sighted(card))
         case ["reissue", *number]:
-            return await _reissue(device, _select_wristband(number, device, last))
+            card = _select_wristband(number, device, last)
+            return await _reissue(device, card, sighted(card))
         case ["correct"]:
             if not isinstance(last, Balance) or not last.account.signed_record:
                 raise CannotReissue(
                     _("hold the wristband to this till first, without an order, then 'correct' it. Nothing was changed")
                 )
-            return await _correct(device, last.card, last.account.signed_record)
+            return await _correct(device, last.card, last.account.signed_record, sighted(last.card))
         case _:
             return None
 
@@ -80,9 +86,9 @@ def _select_wristband(number: Sequence[str], device: Device, last: LastPresented
     return last.card
 
 
-async def _reissue(device: Device, card: bytes) -> NewOrder:
+async def _reissue(device: Device, card: bytes, sighted: Sequence[bytes]) -> NewOrder:
     _refuse_if_moved_twice(device, card)
-    statement, number = await _statement(device, card), wristband_number(card)
+    statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing = _missing_text(device, statement)
     if not statement.movable_minor:
         reason = _("there is no money left in the account of wristband {number}").format(number=number)
@@ -117,21 +123,21 @@ def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
 
 async def _record_to_consume(device: Device, card: bytes, statement: AccountStatement) -> bytes:
     """Return the record that the reissue names: the one left by an earlier reissue, or else the newest known."""
-    account = device.cards.account(card)
-    successors = []
-    for move in outgoing_reissues(account):
+    replaced = await _replaced_records(device, card)
+    return min({record_after_reissue(record) for record in replaced} - replaced, default=statement.newest)
+
+
+async def _replaced_records(device: Device, card: bytes) -> set[bytes]:
+    """Return the records that earlier reissues of this account consumed."""
+    records = set[bytes]()
+    for move in outgoing_reissues(device.cards.account(card)):
         tap = device.cards.ref(card, move)
-        successors += [
-            record_after_reissue(record)
-            for record in records_replaced(await device.read_entry(tap.log_id, tap.seq), tap)
-        ]
-    consumed = {move.consumed for move in outgoing_reissues(account)}
-    unconsumed = [record for record in successors if record_hash(record)[:HASH_PREFIX_BYTES] not in consumed]
-    return min(unconsumed, default=statement.newest)
+        records.update(records_replaced(await device.read_entry(tap.log_id, tap.seq), tap))
+    return records
 
 
-async def _correct(device: Device, card: bytes, signed_record: bytes) -> NewOrder:
-    statement, number = await _statement(device, card, signed_record), wristband_number(card)
+async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: Sequence[bytes]) -> NewOrder:
+    statement, number = await _statement(device, card, [signed_record, *sighted]), wristband_number(card)
     if statement.missing:
         reason = _("wristband {number} cannot be corrected yet.").format(number=number)
         raise CannotReissue(
@@ -146,12 +152,20 @@ async def _correct(device: Device, card: bytes, signed_record: bytes) -> NewOrde
     return NewOrder(Operation.REISSUE, statement.balance_minor, signed_record[:RECORD_BYTES], card)
 
 
-async def _statement(device: Device, card: bytes, signed_record: bytes = b"") -> AccountStatement:
-    records = [signed_record] if signed_record else []
+async def _statement(device: Device, card: bytes, sighted: Sequence[bytes]) -> AccountStatement:
+    replaced = await _replaced_records(device, card)
+    records = [*sighted, *(replaced - set(map(record_after_reissue, replaced)))]
     for tap in missing_writes(device.cards, card):
-        entries = await device.read_entry(tap.log_id, tap.seq)
-        records += records_read(entries, tap)
-    return account_statement(device.cards, card, [identify_signer(data, device.devices) for data in records])
+        records += records_read(await device.read_entry(tap.log_id, tap.seq), tap)
+    return account_statement(device.cards, card, [_witness(device, data) for data in records])
+
+
+def _witness(device: Device, sealed: bytes) -> WitnessedRecord:
+    """Verify a record. A revoked device's signature counts as none, so that it cannot vouch for a top-up."""
+    signer = device.devices.sealer(sealed)
+    if signer is None or signer.serial in device.views.trust.revocations:
+        return WitnessedRecord(sealed, None)
+    return WitnessedRecord(sealed, signer.log_key)
 
 
 def _missing_text(device: Device, statement: AccountStatement) -> str:

@@ -12,6 +12,7 @@ from reader.card import ValidWristband
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
+from reader.wristbands.statement import records_on_chip
 
 
 def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusal:
@@ -27,6 +28,8 @@ def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusa
             )
         case Operation.PAYOUT:
             return 0 if record is None else record.balance
+        case Operation.REISSUE if is_replaced_wristband(basket, presented.card):
+            return _recheck_reissue(basket, presented)
         case Operation.REISSUE if record is not None and decode_record(basket.about).card == record.card:
             return _correction(basket, record.encode(), record.balance)
         case _:
@@ -36,6 +39,18 @@ def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusa
 def is_replaced_wristband(basket: Basket, card: bytes) -> bool:
     """Return True if `card` is the wristband whose account this reissue moves to a new one."""
     return basket.operation is Operation.REISSUE and not basket.card and decode_record(basket.about).card == card
+
+
+def _recheck_reissue(basket: Basket, old: PresentedWristband) -> int | TapRefusal:
+    """End the order if the old wristband shows taps that its amount does not take into account."""
+    if all(record.seq <= decode_record(basket.about).seq for record in records_on_chip(old)):
+        return basket.amount_minor
+    return TapRefusal(
+        DeclineReason.USED_SINCE,
+        _("That is the old wristband, and it shows later taps than were known here: start the reissue again."),
+        _("One moment, please."),
+        charge_status=_("Nothing was changed."),
+    )
 
 
 def _correction(basket: Basket, current_record: bytes, balance_minor: int) -> int | TapRefusal:

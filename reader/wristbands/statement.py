@@ -15,8 +15,9 @@ from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTE
 from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
+from mesh.views.wristbands.statement import WitnessedRecord, account_statement, missing_writes
 from mesh.views.wristbands.view import WristbandsView
-from reader.card import ValidWristband
+from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 
 LINES_SHOWN: Final = 5
@@ -49,6 +50,13 @@ class MiniStatement:
     """The excess of the ledger balance over the wristband's; 0 if entries are missing."""
     signed_record: bytes = b""
     """The wristband's current record, which a correction consumes."""
+    withheld_minor: int = 0
+    """The part of `account_minor` that the wristband shows to be spent, although no valid entry does."""
+
+    @property
+    def movable_minor(self) -> int:
+        """The amount to offer for a reissue."""
+        return self.account_minor - self.withheld_minor
 
 
 EMPTY_STATEMENT: Final = MiniStatement()
@@ -85,7 +93,32 @@ def mini_statement(
         if logged and isinstance(view, ValidWristband)
         else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
+        withheld_minor=_withheld(presented, wristbands, account),
     )
+
+
+def records_on_chip(presented: PresentedWristband) -> list[WristbandRecord]:
+    """Return the records that the wristband shows for its own account, including one by an unknown writer."""
+    match presented.view:
+        case ValidWristband(record=record, previous=previous):
+            records = [record, previous]
+        case InconsistentWristband(slots=slots):
+            records = list(slots)
+        case UnreadableWristband(unproven=unproven):
+            records = [unproven]
+        case _:
+            records = []
+    return [record for record in records if record is not None and record.card == presented.card]
+
+
+def _withheld(presented: PresentedWristband, wristbands: WristbandsView, account: WristbandAccount) -> int:
+    """Estimate the amount from memory. The `reissue` command also reads the records in stored entries."""
+    witnesses = [WitnessedRecord(record.encode(), None) for record in records_on_chip(presented)]
+    statement = account_statement(wristbands, presented.card, witnesses)
+    movable = statement.movable_minor
+    if not account.conflicts and missing_writes(wristbands, presented.card):
+        movable = min(movable, decode_record(statement.newest).balance)
+    return max(0, account.balance_minor - movable)
 
 
 def _logged_lines(
@@ -158,5 +191,5 @@ def statement_for_refusal(
     if Role.TILL not in roles or refusal.reason not in REISSUE_REASONS:
         return EMPTY_STATEMENT
     account = account_of(presented)
-    is_moved = refusal.reason is DeclineReason.REPLACED and account.account_minor <= 0
+    is_moved = refusal.reason is DeclineReason.REPLACED and account.movable_minor <= 0
     return EMPTY_STATEMENT if is_moved else account

@@ -15,7 +15,7 @@ renewed. The totals of a *gap* between two known records therefore follow from t
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -90,6 +90,16 @@ def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
     if spent < 0 or credited < 0 or not is_spent_comparable:
         return unknown
     return Gap(before.seq + 1, shown.seq, spent, credited)
+
+
+def balance_fall(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
+    """Return the net amount by which the balance fell in the gap that ends at `shown`; negative if it rose.
+
+    The gap starts at the record's parent or, if that is unknown, at the richest of the nearest earlier records.
+    """
+    earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
+    before = max(earlier, key=lambda record: (is_parent(shown.parent, record.hash), record.seq, record.balance))
+    return before.balance - shown.balance
 
 
 def _is_linear(known: Collection[KnownRecord]) -> bool:

@@ -1,14 +1,15 @@
 """A wristband's account statement, with provisional debits for taps whose entries are missing.
 
 A failed reader may lose the entries of its last taps, but the records that it signed remain on the wristbands, and
-their
-amounts can be reconstructed (:mod:`mesh.views.wristbands.gaps`). For each record that was seen without its entry:
+their amounts can be reconstructed (:mod:`mesh.views.wristbands.gaps`). For each record that was seen without a trusted
+entry:
 
 * The amount is debited provisionally, until the entry arrives.
 * Nothing is debited if the writer aborted the tap, because the guest was not served.
 * A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
-* If the amount is unknown or the signature invalid, the write is listed as missing and nothing is debited. A reissue
-  is then limited to the balance of the newest record, so that money already spent is not moved.
+* If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
+  debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
+  the newest record, so that money already spent is not moved.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from dataclasses import dataclass
 from mesh.core.entry import decode_entry
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.evidence import is_tap
-from mesh.views.wristbands.gaps import Gap, gap_ending_at, known_record
+from mesh.views.wristbands.gaps import Gap, balance_fall, gap_ending_at, known_record
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
@@ -30,7 +31,10 @@ from mesh.views.wristbands.view import WristbandsView
 
 @dataclass(frozen=True, slots=True)
 class WitnessedRecord:
-    """A record read from a wristband, with its signature or MAC. `log_key` is None unless a known device signed it."""
+    """A record read from a wristband, with its signature or MAC. `log_key` is None unless a known device signed it.
+
+    A bare 42-byte record is allowed. Without a `log_key`, a record can only reduce a reissue.
+    """
 
     sealed: bytes
     log_key: bytes | None
@@ -80,9 +84,8 @@ def identify_signer(sealed: bytes, devices: DevicesView) -> WitnessedRecord:
 
 
 def missing_writes(cards: WristbandsView, card: bytes) -> list[TapRef]:
-    """Return the valid taps of the wristband `card` that read a record which no stored entry wrote."""
-    taps = cards.taps(card)
-    written = {txn.written for txn, _ in taps if txn.operation != MOVED_AWAY}
+    """Return the valid taps of the wristband `card` that read a record which no trusted entry wrote."""
+    written = {record_hash(record)[:HASH_PREFIX_BYTES] for record in cards.trusted_records(card)}
     counted = cards.account(card).counted
     by_consumed = {txn.consumed: txn for txn in counted if txn.operation != MOVED_AWAY and txn.consumed != BLANK}
     return [cards.ref(card, txn) for consumed, txn in sorted(by_consumed.items()) if consumed not in written]
@@ -91,33 +94,43 @@ def missing_writes(cards: WristbandsView, card: bytes) -> list[TapRef]:
 def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
     """Compute the statement of the wristband `card`.
 
-    `witnesses` are the records read by the taps from :func:`missing_writes`, plus the one on the wristband, if present.
+    `witnesses` are the records read by the taps from :func:`missing_writes`, and any others that the wristband had.
     """
     logged = {written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY}
-    seen = {witness.sealed[:RECORD_BYTES]: witness for witness in witnesses}
-    known = {data: known_record(decode_record(data)) for data in logged | seen.keys()}
-    provisional, missing = 0, list[MissingWrite]()
-    for data in sorted(seen.keys() - logged):
-        gap, writer = gap_ending_at(known[data], list(known.values())), seen[data].log_key
-        is_aborted = _is_aborted_write(data, writer, cards.given_up_by(record_hash(data)[:HASH_PREFIX_BYTES]))
+    trusted = cards.trusted_records(card)
+    signers, events = dict[bytes, bytes | None](), {decode_record(written).event for _, written in cards.taps(card)}
+    for witness in witnesses:
+        data = witness.sealed[:RECORD_BYTES]
+        if decode_record(data).event in events:  # An unverified record may be forged.
+            signers[data] = None if data in logged else signers.get(data) or witness.log_key
+    known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
+    provisional, withheld, missing = 0, 0, list[MissingWrite]()
+    for data in sorted(signers.keys() - trusted):
+        gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
+        is_aborted = _is_aborted_write(data, writer, cards.given_up_by(known[data].hash))
         if is_aborted and gap.writes == 1:
             continue
         if is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
             missing.append(MissingWrite(data, gap))
+            fall = balance_fall(known[data], known.values())
+            withheld += max(0, fall) if data in logged else fall  # An untrusted top-up pays for nothing.
         else:
             provisional += gap.spent_minor - gap.credited_minor
-    newest = max(known, key=lambda data: (known[data].seq, data), default=b"")
-    account = cards.account(card)
+    newest, account = _newest(logged | signers.keys()), cards.account(card)
     movable = balance = account.balance_minor - provisional
     if missing:
         moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account))
         reimbursed = sum(credit.amount_minor for credit in account.borne)
-        movable = min(balance, known[newest].balance + reimbursed - moved)
+        movable = min(balance - max(0, withheld), known[_newest(known)].balance + reimbursed - moved)
     return AccountStatement(balance, provisional, tuple(missing), newest, max(0, movable) if newest else 0)
+
+
+def _newest(records: Iterable[bytes]) -> bytes:
+    return max(records, key=lambda data: (decode_record(data).seq, data), default=b"")
 
 
 def _is_aborted_write(record: bytes, writer: bytes | None, aborting_keys: Collection[bytes]) -> bool:
     """Return True if the record's writer is among the devices whose aborts name it."""
-    if record[0] == PACKED_VERSION:
+    if writer is None:
         return any(is_writer(record, key_id(key)) for key in aborting_keys)
     return writer in aborting_keys

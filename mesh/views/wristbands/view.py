@@ -295,6 +295,11 @@ class WristbandsView:
         written = [values[7] for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
         return list(zip(self._transactions(card), written, strict=True))
 
+    def trusted_records(self, card: bytes) -> set[bytes]:
+        """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
+        taps = self.taps(card)
+        return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._is_untrusted(txn)}
+
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
         return {number: log.log_id for number, log in self._logs.items()}

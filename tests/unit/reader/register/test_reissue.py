@@ -8,17 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from mesh.core.kinds import Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
 from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.standing import WristbandStatus
+from reader.card import ValidWristband, record_of
+from reader.orders.intent import Basket
 from reader.register.reissue import CannotReissue, parse_account_command
+from reader.register.sightings import SIGHTINGS_FILE, Sightings
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance
-from reader.wristbands.statement import MiniStatement
+from reader.wristbands.amounts import amount_for
+from reader.wristbands.authorisation import DeclineReason, PresentedWristband
+from reader.wristbands.statement import MiniStatement, mini_statement
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.unit.mesh.shell.devices.test_prover import hold
 
@@ -188,6 +193,85 @@ async def test_a_wristband_that_shows_its_account_needs_no_correction(scene):
     async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="shows all"):
             await parse_account_command("correct", device, scene.enquiry())
+
+
+def presented(band: Wristband) -> PresentedWristband:
+    return PresentedWristband(band.card, ValidWristband(record_of(band.sealed), band.sealed, 0, None), None)
+
+
+async def reissue_after_restart(scene: Scene, *logs: LogWriter) -> NewOrder | None:
+    """Present the wristband, restart the till, and reissue by number."""
+    async with scene.open_till(*logs) as device:
+        Sightings(device).add(presented(scene.band))
+        offer = mini_statement(presented(scene.band), device.cards, str, str).movable_minor
+        with (device.identity.directory / SIGHTINGS_FILE).open("ab") as file:
+            file.write(b"torn")
+    async with scene.open_till(*logs, again=True) as device:
+        order = await parse_account_command(f"reissue {scene.number}", device, None, Sightings(device).of)
+    assert order.amount_minor == offer
+    return order
+
+
+@pytest.mark.parametrize("is_small", [False, True])
+async def test_purchases_that_only_the_wristband_shows_are_never_reissued(scene, is_small):
+    scene.band = Wristband(scene.venue, 2, bytes(16) if is_small else None)
+    scene.band.issue(scene.bank, 2000)
+    scene.band.sell(scene.dead, 500)
+    scene.band.sell(scene.dead, 100)
+    order = await reissue_after_restart(scene)
+    assert (order.amount_minor, order.about) == (1400, scene.band.sealed[:RECORD_BYTES])
+
+    new = Wristband(scene.venue, 3, bytes(16) if is_small else None)
+    new.tap(scene.bank, Operation.REISSUE, 1400, about=order.about)
+    with pytest.RaisesGroup(pytest.RaisesExc(CannotReissue, match="moved to another one already")):
+        await scene.reissue(again=True)  # Any other till has only the reissue's entry.
+    async with scene.open_till(scene.dead, again=True) as device:
+        account = device.cards.account(scene.band.card)
+    assert (account.balance_minor, account.conflicts) == (0, ())
+
+
+async def test_top_up_that_only_the_wristband_shows_is_not_reissued(scene):
+    scene.band.top_up(LogWriter(scene.bank.device, number=1), 5000)
+    assert (await reissue_after_restart(scene)).amount_minor == 2000
+
+
+async def test_aborted_purchase_on_the_presented_wristband_is_reissued(scene):
+    tap = scene.band.sell(scene.dead, 500)
+    later = scene.abort_in_later_log(scene.dead.device, tap.tap_id, tap.written)
+    assert (await reissue_after_restart(scene, later)).amount_minor == 2000
+
+
+def revoke(scene: Scene, device: EnrolledDevice) -> None:
+    office = LogWriter(scene.venue.device("office", Role.MANAGER), Lane.CONTROL)
+    office.append(Kind.REVOCATION, scene.venue.revocation(device))
+    scene.others.append(office)
+
+
+async def test_purchase_after_a_revocation_cutoff_is_withheld_only_if_the_wristband_shows_it(scene):
+    scene.band.sell(scene.dead, 500)
+    revoke(scene, scene.dead.device)
+    assert (await scene.reissue(scene.dead)).amount_minor == 2000, "a stolen key can sign fictitious sales"
+    async with scene.open_till(scene.dead, again=True) as device:
+        with pytest.raises(CannotReissue, match="cannot be corrected yet"):
+            await parse_account_command("correct", device, scene.enquiry())
+    scene.band.sell(scene.bar, 100)
+    assert (await scene.reissue(scene.dead, again=True)).amount_minor == 1400
+
+
+@pytest.mark.parametrize("has_arrived", [False, True])
+async def test_top_up_by_a_revoked_till_is_not_reissued(scene, has_arrived):
+    stolen = LogWriter(scene.venue.device("stolen", Role.TILL))
+    scene.band.top_up(stolen, 5000)
+    scene.band.sell(scene.bar, 100)
+    revoke(scene, stolen.device)
+    assert (await scene.reissue(stolen if has_arrived else stolen.fork(1))).amount_minor == 1900
+
+
+def test_armed_reissue_ends_if_the_old_wristband_shows_later_taps(scene):
+    basket = Basket(Operation.REISSUE, 2000, bytes(16), scene.band.sealed[:RECORD_BYTES])
+    assert amount_for(basket, presented(scene.band)) == 2000
+    scene.band.sell(scene.dead, 500)
+    assert amount_for(basket, presented(scene.band)).reason is DeclineReason.USED_SINCE
 
 
 def test_a_number_names_one_wristband_or_says_why_not():
