@@ -12,7 +12,8 @@ from mesh.messages import _
 
 CURRENCY_EXPONENT_MAX: Final = 4
 _CODE: Final = re.compile(r"[A-Z]{3}")
-_AMOUNT: Final = r"(?P<whole>[0-9]{0,12})(?:(?P<point>[.,])(?P<decimals>[0-9]{1,4}))?"
+_WHOLE_DIGITS: Final = 12
+_DECIMALS: Final = r"(?:(?P<point>[.,])(?P<decimals>[0-9]{1,4}))?"
 _THOUSANDS: Final = re.compile(r"[0-9]{1,3}(?:[.,'\u2019\s][0-9]{3})+(?:[.,][0-9]*)?")
 _SIGNS: Final = {
     "EUR": ("€", "euro", "euros"),
@@ -64,11 +65,11 @@ class Currency:
             return f"{self.code} {sign}{digits}"
         return f"{self.code} {sign}{digits[: -self.exponent]}.{digits[-self.exponent :]}"
 
-    def parse(self, text: str) -> int:
+    def parse(self, text: str, *, maximum_minor: int = AMOUNT_MINOR_MAX) -> int:
         """Parse a typed amount into minor units, or raise :class:`BadAmount`.
 
         The currency's symbol or code may precede or follow it. A comma before one or two digits is a decimal point.
-        Thousands separators are rejected as ambiguous.
+        Thousands separators are rejected as ambiguous. The default maximum is that of one payment.
 
         >>> Currency("EUR", 2).parse("6,50 €")
         650
@@ -76,13 +77,14 @@ class Currency:
         names = "|".join(map(re.escape, (self.code, *_SIGNS.get(self.code, ()))))
         typed = half_width(text).strip()
         bare = re.sub(rf"^(?:{names})\s*(?=[0-9.,])|(?<=[0-9])\s*(?:{names})$", "", typed, count=1, flags=re.IGNORECASE)
-        match = re.fullmatch(_AMOUNT, bare)
+        digits_max = max(_WHOLE_DIGITS, len(str(maximum_minor)))
+        match = re.fullmatch(rf"(?P<whole>[0-9]{{0,{digits_max}}}){_DECIMALS}", bare)
         decimals_max = {".": self.exponent, ",": min(2, self.exponent)}
         if not bare or match is None or len(match["decimals"] or "") > decimals_max.get(match["point"], 0):
             raise BadAmount(self._syntax_error(text, bare))
         amount_minor = int((match["whole"] or "0") + (match["decimals"] or "").ljust(self.exponent, "0"))
-        if amount_minor > AMOUNT_MINOR_MAX:
-            limit = self.format(AMOUNT_MINOR_MAX)
+        if amount_minor > maximum_minor:
+            limit = self.format(maximum_minor)
             raise BadAmount(_("{text} is more than any amount allowed here, {limit}").format(text=text, limit=limit))
         return amount_minor
 

@@ -8,37 +8,41 @@
     back 412          back 412 fries, 2 beer
 
 `back` produces a refund order for the checkout. The other commands leave an armed order alone.
+
+A register that took over another's name has its own receipt series, as in `2-412`. Its `back` needs the whole
+identifier, so that a receipt of its predecessor cannot refund one of its sales.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
-from mesh.core.entry import Entry
-from mesh.entries.sale import NONCE_BYTES, LineKind, OrderLine, SaleBody
+from mesh.entries.sale import NONCE_BYTES, OrderLine, SaleBody
 from mesh.entries.till import TillAction
-from mesh.limits import TILL_NOTE_CHARS_MAX
+from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
+from mesh.views.lists.staff import cashier_names
 from mesh.views.register import z_report
 from mesh.views.register.day import BusinessDay
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
-from reader.orders.order import CheckoutOrder
-from reader.payments.refunds import plan_refund, splits_token
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import encode_receipt
+from reader.register.own_sales import RecordedSale, find_receipt_number, find_sale, read_history, scan_own_entries
 from reader.register.print_queue import PrintQueue
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
+from reader.register.refund_selection import RefundRequest, build_refund
+from reader.register.sightings import Sightings
 from reader.tap.commands import RefundOrder
 
 REGISTER_HELP: Final = (
@@ -53,7 +57,7 @@ REPLY_S: Final = 5.0
 _COLUMNS: Final = 42
 _REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
 _AMOUNT_AND_NOTE: Final = re.compile(r"(\S+)(?:\s+(.*))?")
-_QUANTITY_AND_NAME: Final = re.compile(r"(?:([0-9]{1,3})\s+)?(.+)")
+_RECEIPT_ID: Final = re.compile(r"(?:(?P<series>\d{1,20})-)?(?P<number>\d{1,20})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +79,7 @@ class Register:
         self, device: Device, drawer: Drawer, currency: Callable[[], Currency], print_queue: PrintQueue | None
     ) -> None:
         self._device, self.drawer, self._currency, self._print_queue = device, drawer, currency, print_queue
+        self.sightings = Sightings(device)
         self.translate: Translate = str
         """Translation for displayed and printed receipts and reports. Standard output stays English."""
 
@@ -121,10 +126,11 @@ class Register:
                 return self._report(await self.drawer.close(self._amount(" ".join(amount), "count 82.50")))
             case ["report"]:
                 return self._report(await self.drawer.day())
-            case ["receipt" | "print" as verb, *number] if not number or number[0].isdecimal():
-                return await self._receipt(int(number[0]) if number else 0, prints=verb == "print")
-            case ["back", number, *rest] if number.isdecimal():
-                return await self._refund(int(number), " ".join(rest))
+            case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
+                number = self._receipt_number(typed[0], needs_series=False) if typed else 0
+                return await self._receipt(number, prints=verb == "print")
+            case ["back", receipt_id, *rest] if _RECEIPT_ID.fullmatch(receipt_id):
+                return await self._refund(self._receipt_number(receipt_id, needs_series=True), " ".join(rest))
             case _:
                 return None
 
@@ -163,17 +169,15 @@ class Register:
             raise RegisterError(
                 _("type the amount too, like {example}. Nothing was changed").format(example=repr(example))
             )
-        return self._currency().parse(typed)
+        return self._currency().parse(typed, maximum_minor=TOTAL_MINOR_MAX)
 
     def _money(self, minor: int) -> str:
         return self._currency().format(minor)
 
     def _report(self, day: BusinessDay) -> RegisterReply:
-        staff = self._device.views.staff.current()
+        names = cashier_names(self._device.views.staff.known())
         heading = z_report.ReportHeading(
-            self._device.certificate.name,
-            format_local_time,
-            lambda number: "" if staff is None else staff.name_of(number),
+            self._device.certificate.name, format_local_time, lambda number: names.get(number, "")
         )
         text, translated = (
             "\n".join(z_report.z_report_lines(day, heading, self._currency(), translate))
@@ -183,13 +187,23 @@ class Register:
         panel = Panel(Light.PLAIN, f"Z {day.z}" if is_closed else _("REPORT"), sheet=translated)
         return RegisterReply("report", text, panel, SHEET_S, {**z_report.z_report_fields(day, heading)})
 
+    def _receipt_number(self, receipt_id: str, *, needs_series: bool) -> int:
+        """Return the number within this register's series, or raise if the identifier belongs to another."""
+        match, own_series = _RECEIPT_ID.fullmatch(receipt_id), self._device.certificate.receipt_series
+        assert match is not None, "the caller has matched it"
+        if int(match["series"] or (1 if needs_series else own_series)) != own_series:
+            text = _(
+                "receipt {number} is from another register: receipts from this one look like {example}. Nothing was "
+                "changed"
+            )
+            raise RegisterError(text.format(number=receipt_id, example=self._device.certificate.receipt_id(412)))
+        return int(match["number"])
+
     async def _receipt(self, number: int, *, prints: bool) -> RegisterReply:
-        entry, sale = await self._find_sale(number)
-        corrected = await self.drawer.sale_by_nonce(sale.about) if sale.about else None
-        corrects = 0 if corrected is None else corrected.number
-        english, translated = (
-            self._receipt_of(entry, sale, corrects, translate) for translate in (str, self.translate)
-        )
+        recorded = await self._find_sale(number)
+        sale, receipt_id = recorded.sale, self._device.certificate.receipt_id(recorded.sale.number)
+        corrects = await scan_own_entries(self._device, partial(find_receipt_number, sale.about)) if sale.about else 0
+        english, translated = (self._receipt_of(recorded, corrects, translate) for translate in (str, self.translate))
         status = ""
         if prints:
             if self._print_queue is None:
@@ -197,19 +211,24 @@ class Register:
             self._print_queue.print(encode_receipt(translated))
             status = _("It is being printed.")
         code = qr_svg(translated.qr_text(), error="l")
-        title = _("RECEIPT {number}").format(number=sale.number)
+        title = _("RECEIPT {number}").format(number=receipt_id)
         panel = Panel(Light.PLAIN, title, "", _("Scan it to take it with you."), status, qr=code)
         text = english.text(_COLUMNS) + (f"\n{status}" if status else "")
-        return RegisterReply("receipt", text, panel, SHEET_S, {"receipt": sale.number, "text": english.text(_COLUMNS)})
+        fields: dict[str, Json] = {"receipt": sale.number, "receipt_id": receipt_id, "text": english.text(_COLUMNS)}
+        return RegisterReply("receipt", text, panel, SHEET_S, fields)
 
-    def _receipt_of(self, entry: Entry, sale: SaleBody, corrects: int, translate: Translate) -> CustomerReceipt:
-        document, register = self._device.venue.document(), self._device.certificate.name
+    def _receipt_of(self, recorded: RecordedSale, corrects: int, translate: Translate) -> CustomerReceipt:
+        entry, sale, certificate = recorded.entry, recorded.sale, self._device.certificate
+        document, register = self._device.venue.document(), certificate.name
         # A stall's venue and register have the same name, which is printed once.
         seller = "" if document is None or document.name == register else document.name
         if self._device.identity.root.is_test:
             seller = translate(_("TEST EVENT")) + f" {seller}"  # It must not pass for proof of purchase.
-        heading = ReceiptHeading(seller, register, format_local_time(entry.time_ms), entry.id)
-        return build_receipt(sale, heading, partial(self._name_of, sale), self._currency(), corrects, translate)
+        sold_at, name_of = format_local_time(entry.time_ms), partial(self._name_of, sale)
+        heading = ReceiptHeading(seller, register, sold_at, entry.id, receipt_id=certificate.receipt_id)
+        return build_receipt(
+            sale, heading, name_of, self._currency(), corrects, translate, rounding_minor=recorded.rounding_minor
+        )
 
     def _name_of(self, sale: SaleBody, line: OrderLine) -> str:
         """Return the product's name in the sale's own price list; empty for a typed amount."""
@@ -217,95 +236,21 @@ class Register:
         product = None if catalogue is None else catalogue.product(line.product)
         return "" if product is None else product.name
 
-    async def _find_sale(self, number: int) -> tuple[Entry, SaleBody]:
-        found = await self.drawer.sale(number)
+    async def _find_sale(self, number: int) -> RecordedSale:
+        found = await scan_own_entries(self._device, partial(find_sale, number))
         if found is None and number:
-            raise RegisterError(
-                _("receipt {number} is not one of this register's. Nothing was changed").format(number=number)
-            )
+            text = _("receipt {number} is not one of this register's. Nothing was changed")
+            raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
         if found is None:
             raise RegisterError(_("nothing was sold here yet. Nothing was changed"))
         return found
 
     async def _refund(self, number: int, selection: str) -> RefundOrder:
-        """Build the refund of the selected lines of a receipt, or of all that is not refunded yet."""
-        _entry, sale = await self._find_sale(number)
-        if sale.about:
-            raise RegisterError(
-                _("receipt {number} gave money back itself: say the number of the sale. Nothing was changed").format(
-                    number=number
-                )
-            )
-        payments, refunded = await self.drawer.refundable(sale)
-        remaining = [
-            (line, line.quantity - refunded[line.kind, line.product, line.unit_minor]) for line in sale.order.lines
-        ]
-        remaining = [(line, quantity) for line, quantity in remaining if quantity]
-        if not remaining:
-            raise RegisterError(
-                _("all of receipt {number} was given back already. Nothing was changed").format(number=number)
-            )
-        chosen = (
-            self._select_lines(sale, remaining, selection) if selection else [(*item, item[1]) for item in remaining]
-        )
-        summary = ", ".join(f"{quantity} {self._line_name(sale, line)}" for line, _available, quantity in chosen)
-        nonce = self._device.surroundings.random_bytes(NONCE_BYTES)
-        original = CheckoutOrder(sale.nonce, sale.order, payments=payments)
-        refund = plan_refund(original, nonce, [_prorate(*item) for item in chosen], summary)
-        if splits_token(refund, original):
-            raise RegisterError(
-                _(
-                    "a voucher paid for that, and goes back whole: type 'back {number}', and ring up again what is "
-                    "kept. Nothing was changed"
-                ).format(number=number)
-            )
-        return RefundOrder(refund)
-
-    def _select_lines(
-        self, sale: SaleBody, remaining: Sequence[tuple[OrderLine, int]], selection: str
-    ) -> list[tuple[OrderLine, int, int]]:
-        """Parse "fries, 2 beer" into triples of line, refundable quantity and requested quantity."""
-        selected = []
-        for part in filter(None, (item.strip() for item in selection.split(","))):
-            match = _QUANTITY_AND_NAME.fullmatch(part)
-            assert match is not None, "the pattern matches any non-empty text"
-            matches = [item for item in remaining if self._matches_line(match[2], sale, item[0])]
-            if len(matches) != 1:
-                raise RegisterError(
-                    _("{name} is not one line of receipt {number}. Nothing was changed").format(
-                        name=repr(match[2]), number=sale.number
-                    )
-                )
-            ((line, available),) = matches
-            wanted = int(match[1] or available)
-            if not 0 < wanted <= available:
-                raise RegisterError(
-                    _("receipt {number} has {available} of {name} left. Nothing was changed").format(
-                        number=sale.number, available=available, name=repr(match[2])
-                    )
-                )
-            selected.append((line, available, wanted))
-        return selected
-
-    def _matches_line(self, text: str, sale: SaleBody, line: OrderLine) -> bool:
-        """Match by part of the name, or by `#17` for product 17 without its deposit."""
-        if text.startswith("#"):
-            return line.kind is LineKind.GOODS and text == f"#{line.product}"
-        return text.casefold() in self._line_name(sale, line).casefold()
-
-    def _line_name(self, sale: SaleBody, line: OrderLine) -> str:
-        return self._name_of(sale, line) or "amount"
-
-
-def _prorate(line: OrderLine, available: int, wanted: int) -> OrderLine:
-    """Return the share of a line for `wanted` of its `available` units. Successive shares sum exactly to the line."""
-
-    def share(amount: int) -> int:
-        return amount * available // line.quantity - amount * (available - wanted) // line.quantity
-
-    net = None if line.net_minor is None else share(line.net_minor)
-    gross, discount = share(line.gross_minor), share(line.discount_minor)
-    return replace(line, quantity=wanted, discount_minor=discount, gross_minor=gross, net_minor=net)
+        sale, runtime = (await self._find_sale(number)).sale, self._device.surroundings
+        history = await scan_own_entries(self._device, partial(read_history, sale))
+        receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
+        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms())
+        return RefundOrder(build_refund(history, request, partial(self._name_of, sale)))
 
 
 def minute_now() -> int:

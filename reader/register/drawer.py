@@ -5,26 +5,26 @@ Taps continue while the day is being closed, so closing is optimistic: it retrie
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
 from mesh.core.chain import KnownHead
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, SaleBody, decode_sale
-from mesh.entries.tap_body import TapBody, decode_tap
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.supplement import Supplement
 from mesh.entries.till import TillAction, TillBody, decode_till
 from mesh.errors import LocalError
+from mesh.limits import AMOUNT_MINOR_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.own_logs import LogWriter
-from mesh.views.register.day import BusinessDay, add_entry, day_after
-from reader.orders.order import OrderPayment
-from reader.orders.saved_order import REGISTER_KEY, RegisterState, read_register_state
-from reader.payments.table import HANDLERS
-from reader.register.own_sales import payment_of, scan_own_entries
+from mesh.shell.storage.store import BatchStore
+from mesh.views.register.day import BusinessDay, business_days
+from reader.display.notices import CONFIRM_SERVED
+from reader.orders.saved_order import REGISTER_KEY, RegisterState, read_register_state, split_intent_rows
+from reader.register.own_sales import scan_own_entries, take_supplement
 
 
 class RegisterError(LocalError):
@@ -57,132 +57,78 @@ class Drawer:
         return TillBody(action, self.state.cashier, amount_minor, note)
 
     async def _append(self, body: TillBody, state: RegisterState) -> None:
-        await self._device.append(
-            Lane.MONEY, Kind.TILL, body.encode(), also=lambda store: store.put_intent(REGISTER_KEY, state.encode())
-        )
+        await self._device.with_pen(partial(_write_till, body, state))
         self.state = state
 
     async def day(self) -> BusinessDay:
         """Return the totals since the last close (the X report)."""
-        return (await self._read_day())[0]
+        return await scan_own_entries(self._device, _current_day)
 
     async def close(self, counted_minor: int) -> BusinessDay:
         """Close the day with the counted cash and return its totals (the Z report)."""
         while True:
-            day, head = await self._read_day()
-            if day.is_empty and not self.state.is_open:
-                raise RegisterError(_("nothing happened since the drawer was closed last. Nothing was changed"))
+            head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
+            day = await self.day()
             body = TillBody(TillAction.CLOSE, self.state.cashier, counted_minor, closing=day.closing)
-            state = replace(self.state, is_open=False)
-            if await self._device.with_pen(_close_if_unchanged(head, body, state)):
-                self.state = state
+            if await self._device.with_pen(partial(self._close_if_unchanged, head, day, body)):
+                self.state = replace(self.state, is_open=False)
                 day.drawer.counted_minor, day.closed_by = counted_minor, body.cashier
                 day.closed_ms = self._device.surroundings.unix_ms()
                 return day
 
-    async def _read_day(self) -> tuple[BusinessDay, KnownHead | None]:
-        """Return the current day and the head of the money log before it was read."""
-        head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
-
-        def since_close(entries: Iterator[Entry]) -> BusinessDay:
-            since: list[Entry] = []
-            for entry in entries:
-                if entry.kind == Kind.TILL and (till := decode_till(entry.body)).closing is not None:
-                    day = day_after(till.closing, till.amount_minor)
-                    break
-                since.append(entry)
-            else:
-                day = BusinessDay()
-            for entry in reversed(since):
-                add_entry(day, entry)
-            return day
-
-        return await scan_own_entries(self._device, since_close), head
-
-    async def sale(self, number: int) -> tuple[Entry, SaleBody] | None:
-        """Find the sale with this receipt number, or the latest sale for 0."""
-
-        def find(entries: Iterator[Entry]) -> tuple[Entry, SaleBody] | None:
-            for entry in entries:
-                if entry.kind == Kind.SALE:
-                    sale = decode_sale(entry.body)
-                    if number in {0, sale.number}:
-                        return entry, sale
-                    if sale.number < number:
-                        break
-            return None
-
-        return await scan_own_entries(self._device, find)
-
-    async def sale_by_nonce(self, nonce: bytes) -> SaleBody | None:
-
-        def find(entries: Iterator[Entry]) -> SaleBody | None:
-            sales = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
-            return next((sale for sale in sales if sale.nonce == nonce), None)
-
-        return await scan_own_entries(self._device, find)
-
-    async def refundable(self, sale: SaleBody) -> tuple[tuple[OrderPayment, ...], Counter[tuple[LineKind, int, int]]]:
-        """Return a sale's unrefunded payments, and its refunded quantities by line kind, product and unit price."""
-
-        def read(entries: Iterator[Entry]) -> tuple[tuple[OrderPayment, ...], Counter[tuple[LineKind, int, int]]]:
-            refunds, taps, voids = list[SaleBody](), dict[bytes, TapBody](), dict[bytes, bytes]()
-            missing, seen = {paid.reference for paid in sale.tenders if paid.kind is PaymentMethod.WRISTBAND}, False
-            for entry in entries:
-                if entry.kind == Kind.TAP:
-                    tap = decode_tap(entry.body)
-                    voids[tap.tap_id] = tap.about
-                    if tap.tap_id in missing:
-                        taps[tap.tap_id] = tap
-                elif entry.kind == Kind.SALE:
-                    other = decode_sale(entry.body)
-                    seen = seen or other.nonce == sale.nonce
-                    if other.about == sale.nonce:
-                        refunds.append(other)
-                if seen and missing <= taps.keys():
-                    break
-            refunded = Counter[tuple[LineKind, int, int]]()
-            for refund in refunds:
-                for line in refund.order.lines:
-                    refunded[line.kind, line.product, line.unit_minor] -= line.quantity
-            return tuple(_unrefunded_payments(sale, refunds, taps, voids)), refunded
-
-        return await scan_own_entries(self._device, read)
-
-
-def _unrefunded_payments(
-    sale: SaleBody, refunds: Sequence[SaleBody], taps: Mapping[bytes, TapBody], voids: Mapping[bytes, bytes]
-) -> Iterator[OrderPayment]:
-    """Yield each payment of the sale, less its refunds. `voids` maps a tap id to the tap that it reverses."""
-    returned = [tender for refund in refunds for tender in refund.tenders]
-    by_method = Counter[PaymentMethod]()
-    for tender in returned:
-        by_method[tender.kind] -= tender.amount_minor
-    for tender in sale.tenders:
-        if tender.kind is PaymentMethod.WRISTBAND:
-            # A refund refers either to a void of this tap or, if made in the ledger, to the tap itself.
-            tap_ids = {credit: {credit.reference, voids.get(credit.reference)} for credit in returned}
-            refunded = -sum(credit.amount_minor for credit in returned if tender.reference in tap_ids[credit])
-            yield replace(payment_of(taps[tender.reference]), amount_minor=tender.amount_minor - refunded)
-        elif HANDLERS[tender.kind].is_token:
-            refunded = -sum(credit.amount_minor for credit in returned if credit.reference == tender.reference)
-            yield OrderPayment(tender.kind, tender.amount_minor - refunded, tender.reference)
-        else:
-            refunded = min(tender.amount_minor, by_method[tender.kind])
-            by_method[tender.kind] -= refunded
-            yield OrderPayment(tender.kind, tender.amount_minor - refunded, tender.reference)
-
-
-def _close_if_unchanged(head: KnownHead | None, body: TillBody, state: RegisterState) -> Callable[[LogWriter], bool]:
-
-    def write(writer: LogWriter) -> bool:
+    def _close_if_unchanged(self, head: KnownHead | None, day: BusinessDay, body: TillBody, writer: LogWriter) -> bool:
+        """Check and close under one lock, so that no payment can come between."""
         if writer.head(Lane.MONEY) != head:
             return False
-        encoded = state.encode()
-        writer.append(Lane.MONEY, Kind.TILL, body.encode(), also=lambda store: store.put_intent(REGISTER_KEY, encoded))
+        writer.write(_refuse_during_order)
+        if day.is_empty and not self.state.is_open:
+            raise RegisterError(_("nothing happened since the drawer was closed last. Nothing was changed"))
+        if abs(day.expected_minor) > TOTAL_MINOR_MAX:
+            raise RegisterError(
+                _(
+                    "the expected cash is too large to record: correct the wrong amount with 'put in' or 'take out'. "
+                    "Nothing was changed"
+                )
+            )
+        _write_till(body, replace(self.state, is_open=False), writer)
         return True
 
-    return write
+
+def _refuse_during_order(store: BatchStore) -> None:
+    """Raise if money may have changed hands for an order that has no receipt yet, or whose receipt nobody has seen."""
+    _intents, saved = split_intent_rows(store.intents())
+    if saved is None:
+        return
+    if saved.order.is_settled:
+        text = _(
+            "finish first: an order was completed before the restart, so {confirm}. Then count. Nothing was changed"
+        )
+        raise RegisterError(text.format(confirm=CONFIRM_SERVED))
+    if saved.at_terminal:
+        raise RegisterError(_("finish first: a card payment has no result yet. Then count. Nothing was changed"))
+    raise RegisterError(_("finish first: an order is partly paid. Complete or cancel it. Nothing was changed"))
+
+
+def _write_till(body: TillBody, state: RegisterState, writer: LogWriter) -> None:
+    """Append a TILL entry and store the state after it. A SUPPLEMENT carries any amount that the entry cannot hold."""
+    excess_minor = max(0, body.amount_minor - AMOUNT_MINOR_MAX)
+    drafts = [EntryDraft(Lane.MONEY, Kind.TILL, replace(body, amount_minor=body.amount_minor - excess_minor).encode())]
+    if excess_minor:
+        supplement = Supplement(body.cashier, excess_minor=excess_minor)
+        drafts.insert(0, EntryDraft(Lane.MONEY, Kind.SUPPLEMENT, supplement.encode()))
+    writer.append_all(drafts, also=lambda store: store.put_intent(REGISTER_KEY, state.encode()))
+
+
+def _current_day(entries: Iterator[Entry]) -> BusinessDay:
+    """Total the money entries, given newest first, back to the last close and its supplement."""
+    since = []
+    for entry in entries:
+        since.append(entry)
+        if entry.kind == Kind.TILL and decode_till(entry.body).closing is not None:
+            since += filter(None, [take_supplement(entry, entries)])
+            break
+    *_closed, (day, _closing) = business_days(reversed(since))
+    return day
 
 
 async def load_drawer(device: Device) -> Drawer:

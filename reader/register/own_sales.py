@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Order, decode_sale, open_amount_line
+from mesh.entries.sale import Order, SaleBody, decode_sale, open_amount_line
+from mesh.entries.supplement import decode_supplement
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
@@ -40,6 +41,66 @@ def newest_first(logs: Iterable[LogState], read: Callable[[bytes, Segment], list
         for last_seq in range(branch.head.seq, branch.from_seq - 1, -READ_BATCH_ENTRIES):
             first_seq = max(branch.from_seq, last_seq - READ_BATCH_ENTRIES + 1)
             yield from map(decode_entry, reversed(read(log.log_id, Segment(branch.number, first_seq, last_seq))))
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedSale:
+    entry: Entry
+    sale: SaleBody
+    rounding_minor: int
+    """The cash that the drawer gained by rounding."""
+
+
+@dataclass(frozen=True, slots=True)
+class SaleHistory:
+    """A sale with its refunds, oldest first, and the taps that their tenders name, by tap id."""
+
+    sale: SaleBody
+    refunds: Sequence[SaleBody]
+    taps: Mapping[bytes, TapBody]
+
+
+def find_sale(number: int, entries: Iterator[Entry]) -> RecordedSale | None:
+    """Find the sale with this receipt number, or the latest sale for 0, in money entries given newest first."""
+    for entry in entries:
+        if entry.kind == Kind.SALE:
+            sale = decode_sale(entry.body)
+            if number in {0, sale.number}:
+                supplement = take_supplement(entry, entries)
+                return RecordedSale(
+                    entry, sale, 0 if supplement is None else decode_supplement(supplement.body).rounding_minor
+                )
+            if sale.number < number:
+                break
+    return None
+
+
+def take_supplement(entry: Entry, earlier: Iterator[Entry]) -> Entry | None:
+    """Consume the next of the `earlier` entries, and return it if it is the SUPPLEMENT of `entry`."""
+    previous = next(earlier, None)
+    return previous if previous is not None and previous.kind == Kind.SUPPLEMENT and previous.id == entry.prev else None
+
+
+def find_receipt_number(nonce: bytes, entries: Iterable[Entry]) -> int:
+    """Return the number of the sale with this nonce, or 0."""
+    sales = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
+    return next((sale.number for sale in sales if sale.nonce == nonce), 0)
+
+
+def read_history(sale: SaleBody, entries: Iterable[Entry]) -> SaleHistory:
+    """Collect a sale's refunds and taps from money entries given newest first."""
+    refunds, taps, wanted, is_reached = list[SaleBody](), dict[bytes, TapBody](), set[bytes](), False
+    for entry in entries:
+        if entry.kind == Kind.TAP and (tap := decode_tap(entry.body)).tap_id in wanted:
+            taps[tap.tap_id] = tap
+        elif entry.kind == Kind.SALE and sale.nonce in {(other := decode_sale(entry.body)).nonce, other.about}:
+            wanted |= {tender.reference for tender in other.tenders if tender.kind is PaymentMethod.WRISTBAND}
+            if other.about:
+                refunds.append(other)
+            is_reached = is_reached or other.nonce == sale.nonce
+        if is_reached and wanted <= taps.keys():
+            break
+    return SaleHistory(sale, refunds[::-1], taps)
 
 
 def restore_sales_state(entries: Iterable[Entry], saved: SavedOrder | None = None) -> SalesState:

@@ -1,7 +1,7 @@
 """The customer's receipt: as data, as fixed-width text, and as compact text for a QR code.
 
-All figures come from the SALE entry. VAT per rate is summed from the lines and never recomputed, so lines, rates and
-total agree to the cent with each other and with the ledger.
+All figures come from the SALE entry and its supplement. VAT and payments are groupings of the sale's postings, so they
+agree to the cent with every report.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from typing import Final, TypeAlias
 from mesh.core.currency import Currency
 from mesh.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.messages import Message, _
+from mesh.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
+from mesh.views.sales.totals import vat_by_rate
 from reader.payments.table import HANDLERS
 
 Translate: TypeAlias = Callable[[str], str]
@@ -47,6 +49,8 @@ class ReceiptHeading:
     offline: bool = False
     copy: int = 0
     """1 for the first copy that is printed after the original."""
+    receipt_id: Callable[[int], str] = str
+    """Formats a receipt number with the register's series."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +96,11 @@ class CustomerReceipt:
     vat: tuple[ReceiptVat, ...]
     """The highest rate first."""
     tenders: tuple[tuple[str, int], ...]
-    """The label and amount of each payment method used, in minor units and net of change."""
+    """The label and amount of each payment method used, in minor units, after change and rounding."""
     currency: Currency
     translate: Translate = str
+    rounding_minor: int = 0
+    """The payments less the total."""
 
     @property
     def total_minor(self) -> int:
@@ -141,7 +147,7 @@ class CustomerReceipt:
         for text, vat_minor in self._vat():
             add(text, vat_minor)
         rows.append(line)
-        for name, paid_minor in self.tenders:
+        for name, paid_minor in self._payments():
             add(name, paid_minor)
         for text in self._footer():
             add(text)
@@ -150,20 +156,24 @@ class CustomerReceipt:
     def qr_text(self) -> str:
         """Return the receipt as text for a QR code, which a phone can show offline.
 
-        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines.
+        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines. English replaces a translation that is
+        still too long.
         """
         heading, titles, footer = self.heading, self._titles(), self._footer()
         total = f"{self._total()} {self._amount(self.total_minor)}"
         vat = [f"{text}: {self._amount(vat_minor)}" for text, vat_minor in self._vat()]
-        tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self.tenders]
+        tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self._payments()]
         items = map(self._qr_item, self.items)
         whole = [heading.seller, heading.register, heading.sold_at, *titles, *items, total, *vat, *tenders, *footer]
         origin = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
         summary = [*origin, *titles, self._render(_("Lines: {count}"), count=len(self.items)), total]
-        # The summary fits with a realistic number of VAT rates, and always with their sum alone.
-        choices = whole, [*summary, *vat, *footer], [*summary, *vat[-1:], *footer]
-        texts = ("\n".join(filter(None, rows)) for rows in choices)
-        return next(text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX)
+        layouts = whole, [*summary, *vat, *footer], [*summary, *vat[-1:], *footer]
+        texts = ["\n".join(filter(None, rows)) for rows in layouts]
+        if fitting := [text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX]:
+            return fitting[0]
+        if self.translate is not str:
+            return replace(self, translate=str).qr_text()
+        return _truncate(texts[-1], QR_TEXT_BYTES_MAX)
 
     def _qr_item(self, item: ReceiptItem) -> str:
         details = ", ".join(self._details(item, net=False))
@@ -171,12 +181,12 @@ class CustomerReceipt:
         return f"{text} ({details})" if details else text
 
     def _titles(self) -> list[str]:
-        titles = [self._render(_("Receipt {number}"), number=self.number)]
+        titles = [self._render(_("Receipt {number}"), number=self.heading.receipt_id(self.number))]
         if self.heading.copy:
             titles.append(self._render(_("COPY {number}"), number=self.heading.copy))
         if self.corrects is not None:
             title = _("Takes back receipt {number}") if self.corrects else _("Takes back an earlier receipt")
-            titles.append(self._render(title, number=self.corrects))
+            titles.append(self._render(title, number=self.heading.receipt_id(self.corrects)))
         return titles
 
     def _details(self, item: ReceiptItem, *, net: bool = True) -> Iterator[str]:
@@ -200,6 +210,10 @@ class CustomerReceipt:
         if len(self.vat) > 1:
             yield self._render(_("All VAT, of {net} net"), net=self._amount(self.net_minor)), self.vat_minor
 
+    def _payments(self) -> list[tuple[str, int]]:
+        rounding = [(self._render(_("Rounding")), self.rounding_minor)] if self.rounding_minor else []
+        return [*rounding, *self.tenders]
+
     def _footer(self) -> list[str]:
         offline = [self._render(_("Sold offline"))] if self.heading.offline else []
         return [*offline, self._render(_("Entry {entry}"), entry=self.entry)]
@@ -218,6 +232,8 @@ def build_receipt(
     currency: Currency,
     corrects: int = 0,
     translate: Translate = str,
+    *,
+    rounding_minor: int = 0,
 ) -> CustomerReceipt:
     """Build the receipt of a sale.
 
@@ -235,9 +251,17 @@ def build_receipt(
         )
         for line in sale.order.lines
     )
+    postings = sale_postings(sale, rounding_minor)
+    vat = [
+        ReceiptVat(rate, total.net_minor, total.vat_minor)
+        for rate, total in vat_by_rate(postings).items()
+        if rate is not None and total.net_minor is not None
+    ]
+    vat.sort(key=lambda total: total.rate, reverse=True)
     tenders: defaultdict[str, int] = defaultdict(int)
-    for tender in sale.tenders:
-        tenders[translate(HANDLERS[tender.kind].label)] += tender.amount_minor
+    for posting in postings:
+        if posting.account is PAYMENT_ACCOUNTS[posting.method]:
+            tenders[translate(HANDLERS[posting.method].label)] += posting.amount_minor
     heading = replace(
         heading,
         seller=_one_line(heading.seller),
@@ -246,7 +270,7 @@ def build_receipt(
     )
     original = corrects if sale.about else None
     return CustomerReceipt(
-        heading, sale.number, original, items, _vat_of(items), tuple(tenders.items()), currency, translate
+        heading, sale.number, original, items, tuple(vat), tuple(tenders.items()), currency, translate, rounding_minor
     )
 
 
@@ -266,15 +290,6 @@ def _name(line: OrderLine, name: str, translate: Translate) -> str:
     if not name:
         return label
     return name if line.kind is LineKind.GOODS else f"{label}: {name}"
-
-
-def _vat_of(items: tuple[ReceiptItem, ...]) -> tuple[ReceiptVat, ...]:
-    sums: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-    for item in items:
-        if item.rate is not None and item.net_minor is not None:
-            sums[item.rate][0] += item.net_minor
-            sums[item.rate][1] += item.amount_minor - item.net_minor
-    return tuple(ReceiptVat(rate, *sums[rate]) for rate in sorted(sums, reverse=True))
 
 
 def _percent(rate: int) -> str:

@@ -59,6 +59,51 @@ def test_cash_drawer_reconciles_after_a_crash(register: Reader) -> None:
     register.program.quit()
 
 
+@pytest.mark.full
+def test_count_waits_for_a_partly_paid_order_and_totals_exceed_one_payment(register: Reader) -> None:
+    register.start("--card-terminal", "by hand", nfc=False)
+    register.request("float 30000000")
+    register.request("order 2 beer")
+    register.request("cash 10")
+    assert "finish first: an order is partly paid" in register.request("count 30000010")["reason"]
+    register.request("card")
+    register.program.kill()
+    register.start("--card-terminal", "by hand", nfc=False)
+    assert "finish first: a card payment" in register.request("count 30000010", "refused", "report")["reason"]
+    register.request("charged", "paid")
+    register.request("put in 50000000")
+    register.request("take out 40000000")
+    drawer = register.request("count 40000010")["drawer"]
+    assert drawer["expected_minor"] == drawer["counted_minor"] == 4_000_001_000
+    register.program.kill()
+    register.start(nfc=False)
+    assert register.request("report")["drawer"]["float_minor"] == 4_000_001_000
+
+    assert "more than any amount" in register.request("float 90071992547409.93")["reason"]
+    register.request("float 90071992547409.92")
+    register.request("put in 1")
+    assert "too large to record" in register.request("count 1")["reason"]
+    register.request("take out 1")
+    assert register.request("count 90071992547409.92")["drawer"]["expected_minor"] == 2**53
+
+
+@pytest.mark.full
+def test_replacement_register_refunds_only_its_own_series(venue: Path, register: Reader) -> None:
+    run_ok(VENUE, "retire", "Bar A", "--venue", venue)
+    register.directory.rename(register.directory.with_name("broken"))
+    register.directory = enrol(venue, "Bar A", "reader")
+    register.start(nfc=False)
+    for line in ("float 10", "order 2 fries", "cash"):
+        register.request(line)
+    receipt = register.request("receipt 1")
+    assert (receipt["receipt"], receipt["receipt_id"]) == (1, "2-1") and "Receipt 2-1\n" in receipt["text"]
+    for foreign in ("1", "1-1", "3-1"):
+        assert "is from another register" in register.request(f"back {foreign}")["reason"]
+    register.request("back 2-1 1 fries")
+    assert register.request("cash")["amount_minor"] == -435
+    assert "Takes back receipt 2-1" in register.request("receipt 2-2")["text"]
+
+
 @pytest.mark.proves("S3.13")
 @pytest.mark.full
 def test_sales_are_attributed_to_the_signed_in_cashier(venue: Path, register: Reader) -> None:

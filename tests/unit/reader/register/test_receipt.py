@@ -294,3 +294,17 @@ def test_phone_reads_the_receipt_from_the_screen(receipt, tmp_path, require_prog
     picture.write_bytes(photograph(qr_svg(receipt.qr_text(), error="l")))
     command = [require_program("zbarimg"), "--quiet", "--raw", "--oneshot", "-Sbinary", str(picture)]
     assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == receipt.qr_text()
+
+
+def test_cash_rounding_has_its_own_line_and_leaves_total_and_vat_alone():
+    sold = sale(7, [(GOODS, FRIES, 1, 433, 1000)], {CARD: 100, CASH: 333})
+    receipt = build_receipt(sold, HEADING, name_of, EUR, rounding_minor=2)
+    assert (receipt.total_minor, receipt.vat) == (433, receipt_of(sold).vat)
+    assert re.search(r"Rounding +0\.02\nCard +1\.00\nCash +3\.35\n", receipt.text(42))
+    assert "Rounding 0.02" in receipt.qr_text()
+
+
+def test_qr_code_falls_back_to_english_if_the_translation_is_too_long():
+    receipt = build_receipt(WORKED_EXAMPLE, HEADING, name_of, EUR, translate=lambda text: "\u0e01" * 60 + text)
+    assert len(receipt.qr_text().encode()) <= QR_TEXT_BYTES_MAX
+    assert "\nTOTAL EUR 18.05\n" in receipt.qr_text()

@@ -1,0 +1,117 @@
+"""Partial refunds by receipt number: selection of lines, and the payments that remain."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from mesh.core.kinds import Operation, Role
+from mesh.entries.catalogue import Product
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import DiscountReason, SaleBody, Tender, decode_sale
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.orders.pricing import PricedOrder
+from reader.register.drawer import RegisterError
+from reader.register.own_sales import SaleHistory
+from reader.register.refund_selection import RefundRequest, build_refund, open_payments
+from tests.factory import LogWriter, Venue, Wristband
+
+WRISTBAND, CARD, CASH, VOUCHER, _ = PaymentMethod
+BEER = Product(1, "Beer", "", 455, 1900, staff_minor=301)
+LARGE = Product(2, "Beer large", "", 700, 1900)
+WATER = Product(3, "Water", "", 0, 700)
+CUP = Product(4, "Cup", "", 200, 1900)
+NAMES = {product.number: product.name for product in (BEER, LARGE, WATER, CUP)}
+
+
+def sold(priced: PricedOrder, *tenders: Tender) -> SaleHistory:
+    tenders = tenders or (Tender(CASH, priced.total_minor, b""),)
+    return SaleHistory(SaleBody(1, bytes(16), priced.to_order(1000, cashier=1), tenders), [], {})
+
+
+def back(history: SaleHistory, selection: str = "") -> CheckoutOrder:
+    request = RefundRequest("1", selection, bytes([len(history.refunds) + 1]) * 16, 2, 5000)
+    return build_refund(history, request, lambda line: NAMES.get(line.product, ""))
+
+
+def settle(history: SaleHistory, refund: CheckoutOrder, rest_by: PaymentMethod = CASH) -> SaleHistory:
+    for due in refund.refunds_due:
+        refund = refund.with_payment(due)
+    if refund.remaining_minor:
+        refund = refund.with_payment(OrderPayment(rest_by, refund.remaining_minor))
+    return replace(history, refunds=[*history.refunds, decode_sale(refund.sale_body(len(history.refunds) + 2))])
+
+
+MIXED = PricedOrder(b"", ((BEER, 2), (LARGE, 1)), cups=((CUP, 3),), returned_cups=((CUP, 4),))
+
+
+@pytest.mark.parametrize(
+    ("selection", "total_minor", "summary"),
+    [
+        ("beer", -910, "2 Beer"),
+        ("1 beer, 1 beer, large", -1610, "2 Beer, 1 Beer large"),
+        ("1 cup", -200, "1 Cup"),
+        ("1 #4", -200, "1 Cup"),
+        ("3 cup back", 600, "3 Cup back"),
+    ],
+)
+def test_lines_of_either_sign_can_be_selected(selection, total_minor, summary):
+    refund = back(sold(MIXED), selection)
+    assert (refund.total_minor, refund.summary) == (total_minor, summary)
+    assert (refund.content.cashier, refund.content.begun_ms) == (2, 5000)
+
+
+@pytest.mark.parametrize("selection", ["beer, beer", "2 beer, 1 #1", "0 beer", "5 cup back", ",", "wine", "bee"])
+def test_selection_that_is_empty_ambiguous_or_excessive_is_refused(selection):
+    with pytest.raises(RegisterError, match="Nothing was changed"):
+        back(sold(MIXED), selection)
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_partial_refunds_sum_exactly_to_the_sale(seed):
+    rng = random.Random(seed)
+    items = tuple((product, rng.randint(1, 7)) for product in (BEER, WATER))
+    reason = rng.choice([DiscountReason.NONE, DiscountReason.STAFF, DiscountReason.GIFT])
+    priced = PricedOrder(b"", items, ((CUP, rng.randint(1, 3)),), ((CUP, rng.randint(1, 9)),), reason=reason)
+    part = rng.randint(0, max(0, priced.total_minor))
+    history = sold(priced, Tender(CASH, part, b""), Tender(CARD, priced.total_minor - part, b"terminal"))
+    names = ("beer", "water", "cup", "cup back")
+    units = [
+        name for name, line in zip(names, history.sale.order.lines, strict=True) for _ in range(abs(line.quantity))
+    ]
+    for name in rng.sample(units, rng.randrange(len(units))):
+        history = settle(history, back(history, f"1 {name}"), rng.choice([CASH, CARD]))
+        net_paid = Counter()
+        for tender in (tender for sale in (history.sale, *history.refunds) for tender in sale.tenders):
+            net_paid[tender.kind] += tender.amount_minor
+        for payment in open_payments(history):
+            net_paid[payment.kind] -= payment.amount_minor
+        assert not any(net_paid.values())
+    history = settle(history, back(history))
+    totals = Counter()
+    for line in (line for sale in (history.sale, *history.refunds) for line in sale.order.lines):
+        discount = line.discount_minor if line.quantity > 0 else -line.discount_minor
+        for field, amount in enumerate((line.quantity, line.gross_minor, line.net_minor, discount)):
+            totals[line.kind, line.product, field] += amount
+    assert not any(totals.values())
+    assert sum(payment.amount_minor for payment in open_payments(history)) == 0
+    with pytest.raises(RegisterError, match="given back already"):
+        back(history)
+
+
+def test_partly_voided_tap_cannot_be_aborted_for_its_rest():
+    venue = Venue()
+    bar, band = LogWriter(venue.device("bar", Role.READER, Role.TILL)), Wristband(venue, 1)
+    band.issue(bar, 2000)
+    tap = band.sell(bar, 910)
+    history = sold(PricedOrder(b"", ((BEER, 2),)), Tender(WRISTBAND, 910, tap.tap_id))
+    with pytest.raises(RegisterError, match="lost the tap"):
+        back(history)
+    void = band.tap(bar, Operation.VOID, 455, about=tap.tap_id)
+    history = replace(history, taps={tap.tap_id: tap, void.tap_id: void})
+    assert back(history).refunds_due[0].written_hash
+    first = replace(back(history, "1 beer"), refunds_due=(OrderPayment(WRISTBAND, -455, void.tap_id),))
+    assert back(settle(history, first)).refunds_due == (OrderPayment(WRISTBAND, -455, tap.tap_id, band.card),)
