@@ -8,7 +8,7 @@ Receipt  Cashier  Lines                                           Payments
 5        Bert     refund of the fries of 2                        cash -4.40
 6        Bert     beer 5.00, water, cup 2.00, 6 cups back -12.00  wristband -5.00
 7        Bert     refund of the beer and water of 6               wristband 5.00, cash -10.00
-8        Bert     typed 60.00                                     cash 40.00 before the second count, card 20.00 after it
+8        Bert     typed 60.00                                     cash 40.00 before Z 2, card 20.00 after it
 
 Anna topped up 50.00 and 10.00. Bert topped up 20.00 and refunded 3.00 without a receipt, and has left the staff list.
 """
