@@ -50,7 +50,9 @@ def audit(directory: Path, root: VenueRoot) -> AuditResult:
             if not original.is_up_to_date:
                 raise LedgerOutdated(REBUILD_NEEDED)
             differences = _replay(original, rebuilt)
-            before, after = ledger_report(original), ledger_report(rebuilt)
+            before, after = (
+                ledger_report(ledger) | {"posted": ledger.posted_by_device()} for ledger in (original, rebuilt)
+            )
             differences += [
                 f"{name}: the ledger says {before[name]}, its entries say {after[name]}"
                 for name in before
@@ -58,8 +60,6 @@ def audit(directory: Path, root: VenueRoot) -> AuditResult:
             ]
             if _stock_from_entries(original) != _stock_from_entries(rebuilt):
                 differences.append("stock: the recorded sales do not match the entries")
-            if original.posted_by_log() != rebuilt.posted_by_log():
-                differences.append("taps: the stored amounts do not match the entries")
             if original.heads() != rebuilt.heads():
                 differences.append("heads: the stored heads do not match the entries")
             return AuditResult(rebuilt.totals().entries, tuple(differences))

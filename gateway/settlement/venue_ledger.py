@@ -26,7 +26,7 @@ from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
 from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry, entry_id
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.quota import Quotas
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.transaction import Transaction
@@ -373,14 +373,15 @@ class VenueLedger:
     def sold_by_device(self) -> list[results.DeviceSales]:
         return self.takings().sold_by_device()
 
-    def posted_by_log(self) -> Counter[tuple[bytes, Account, int]]:
-        """Return the stored sales and top-up postings by log id, account and operation, for an audit."""
-        totals: Counter[tuple[bytes, Account, int]] = Counter()
+    def posted_by_device(self) -> dict[str, int]:
+        """Return the stored sales and top-up postings by device and operation, for an audit."""
+        totals: Counter[str] = Counter()
+        names = {log.number: log.certificate.name for log in self._logs.by_id.values()}
         for account in (Account.VENUE_SALES, Account.TOP_UP_CASH):
             operations = [operation for operation, contra in CONTRA_ACCOUNT.items() if contra is account]
             for log, operation, amount_minor in self._rows.posted(account, operations):
-                totals[self._logs.contexts[log].log_id, account, operation] += abs(amount_minor)
-        return totals
+                totals[f"{names[log]} {Operation(operation).name.lower()}"] += abs(amount_minor)
+        return dict(sorted(totals.items()))
 
     def cashier_names(self) -> dict[int, str]:
         """Return the names of current and former cashiers by number."""

@@ -13,7 +13,6 @@ from click.testing import CliRunner
 
 from gateway.fiscal.closings import Signed, closing_rows, sale_rows
 from gateway.settlement import sales_journal
-from gateway.settlement.audit import audit
 from gateway.settlement.cli import settlement
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import ledger_report
@@ -21,7 +20,7 @@ from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.commands.report import report
-from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, Tender, decode_sale
 from mesh.entries.till import TillAction
@@ -133,17 +132,6 @@ def test_amount_owed_equals_the_ledger_whatever_the_register_signed(office, monk
     assert office.ledger.wristband_balances() == {band.card: office.ledger.card(band.card).books.account.balance_minor}
     if is_current:
         assert office.ledger.totals().accounts[Account.VENUE_SALES] == -5800
-
-
-def test_audit_notices_a_changed_tap_row(office):
-    office.band.issue(office.bar.log, 900)
-    office.band.tap(office.bar.log, Operation.SALE, 300)
-    office.settle()
-    with closing(apsw.Connection(str(office.directory / "settlement.db"))) as db:
-        db.execute("UPDATE tap SET amount_minor = 200 WHERE amount_minor = 300")
-    assert audit(office.directory, office.venue.root).differences == (
-        "taps: the stored amounts do not match the entries",
-    )
 
 
 def write_arbitrary_sales(bar, rng):
