@@ -24,6 +24,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.online_check import CheckRequest
 from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
 from mesh.entries.sale import SaleBody, decode_sale
+from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.membership.trust import TrustView
@@ -160,6 +161,10 @@ class World:
         view.fold(run)
         self.vouchers(view).fold(run)
 
+    def round_cash_to(self, increment_minor: int) -> None:
+        assert self.terms is not None
+        self.terms = replace(self.terms, cash_rounding_minor=increment_minor)
+
     def conflicts(self) -> int:
         return len(self.view.all_conflicts())
 
@@ -183,6 +188,9 @@ class Counter:
         self.taps: list[bytes] = []
         self.aborts: list[bytes] = []
         self.sales: list[SaleBody] = []
+        self.transactions: list[list[int]] = []
+        """The kinds of the money entries of each transaction that has any."""
+        self.supplements: list[Supplement] = []
         self.at_terminal: list[tuple[int, int]] = []
         """Card terminal requests, as amount and sequence number."""
         self.asked: list[CheckRequest] = []
@@ -318,11 +326,15 @@ class Counter:
         return None
 
     def _keep(self, work: product.JournalTransaction) -> None:
+        if kinds := [draft.kind for draft in work.entries if draft.lane is Lane.MONEY]:
+            self.transactions.append(kinds)
         for draft in work.entries:
             if draft.lane is Lane.MONEY:
                 if draft.kind == Kind.SALE:
                     self.sales.append(decode_sale(draft.body))
-                elif draft.kind != Kind.SUPPLEMENT:
+                elif draft.kind == Kind.SUPPLEMENT:
+                    self.supplements.append(decode_supplement(draft.body))
+                else:
                     (self.taps if draft.kind == Kind.TAP else self.aborts).append(work.intents[0][0])
                 self.log.append(draft.kind, draft.body)
                 self.fold(self.log.head_seq)

@@ -53,7 +53,7 @@ class CardTerminalWorker:
 
     async def _charge(self, payment: RequestCardPayment) -> CardCharged | CardNotCharged | CardResultUnknown:
         if self._terminal is None:
-            return CardResultUnknown()
+            return CardResultUnknown(is_manual=True)
         response = await self._terminal.charge(
             abs(payment.amount_minor), self._currency(), is_refund=payment.amount_minor < 0
         )

@@ -16,7 +16,7 @@ from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
 from reader.orders.order import CheckoutOrder
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
-from reader.payments.top_ups import ARM_AGAIN
+from reader.payments.top_ups import ARM_AGAIN, TAP_CONFIRMS
 from reader.payments.wristband import WristbandHandler
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
@@ -153,8 +153,9 @@ def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> 
         return Panel(Light.PLAIN, title, amount, _("Please use the card terminal."), staff, (Choice.CANCEL,))
     if pays_guest:
         title = _("CARD REFUNDED?")
-        staff = _("Look at the card terminal: does it say that this was refunded? It is not asked again.")
+        question = _("Look at the card terminal: does it say that this was refunded? It is not asked again.")
     else:
         title = _("CARD CHARGED?")
-        staff = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
+        question = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
+    staff = sentences(question, "" if phase.tap_confirms_since_us is None else TAP_CONFIRMS)
     return Panel(Light.AMBER, title, amount, _("One moment, please."), staff, (Choice.CHARGED, Choice.NOT_CHARGED))

@@ -50,7 +50,7 @@ def notice_text(screen: Amber, currency: Currency) -> str:
         return sentences(text, hand_back_text(order, currency))
     if notice is TapNotice.STILL_TO_PAY:
         return sentences(text, voucher_limit_text(order), cash_text(screen.cash_minor, currency))
-    return text
+    return sentences(text, screen.note) if notice is TapNotice.ASK_TERMINAL else text
 
 
 def _payment_notice_text(notice: PaymentNotice, screen: Amber, currency: Currency) -> str:

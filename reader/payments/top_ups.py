@@ -23,6 +23,7 @@ from reader.payments import handler
 from reader.wristbands.authorisation import TapRefusal
 
 ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
+TAP_CONFIRMS: Final = _("Holding the wristband to the reader also confirms that the card was charged.")
 NOT_POSSIBLE: Final = handler.PaymentNotice(
     "top_up_not_possible",
     _("NOT CHARGED"),

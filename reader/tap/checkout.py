@@ -33,7 +33,7 @@ from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
 from reader.payments.split import partial_after_abort, partial_after_commit
 from reader.tap import events
 from reader.tap.events import TapNotice
-from reader.tap.machine import TapContext, TapState, handle, has_timed_out, start
+from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.state import order_notice
@@ -139,6 +139,8 @@ class Checkout:
 
     def handle(self, event: events.Event) -> None:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
+        if isinstance(event, events.WristbandRead) and is_confirmed_by_tap(self.machine, self._now_us()):
+            self.handle(events.CardCharged())
         before = self.machine
         self.machine, effects = handle(before, event, self.context())
         self.pending += effects

@@ -128,6 +128,9 @@ class CardNotCharged:
 class CardResultUnknown:
     """The terminal gave no clear result."""
 
+    is_manual: bool = False
+    """True if no terminal is connected, so that staff key in every payment."""
+
 
 StaffEvent: TypeAlias = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
 TerminalResult: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown

@@ -125,6 +125,12 @@ def has_timed_out(state: TapState, now_us: int) -> bool:
             return False
 
 
+def is_confirmed_by_tap(state: TapState, now_us: int) -> bool:
+    """Return True if presenting a wristband now means that staff have charged the bank card for a top-up."""
+    since_us = state.phase.tap_confirms_since_us if isinstance(state.phase, phases.ConfirmingCharge) else None
+    return since_us is not None and now_us - since_us <= ORDER_TIMEOUT_S * 1_000_000
+
+
 def handle(state: TapState, event: events.Event, context: TapContext) -> Transition:
     """Apply one event. Raise :class:`UnexpectedTapEvent` if the transition table does not allow it."""
     allowed = phases.TRANSITIONS[type(state.phase)].get(type(event))

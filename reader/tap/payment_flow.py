@@ -277,10 +277,12 @@ def _request_card_payment(state: TapState, order: CheckoutOrder) -> Transition:
 
 
 def wait_for_terminal(state: TapState) -> Transition:
-    """Reject an event because the result of a card payment is still unknown."""
-    assert isinstance(state.phase, AwaitingTerminal | ConfirmingCharge)
-    notice = TapNotice.AT_TERMINAL if isinstance(state.phase, AwaitingTerminal) else TapNotice.ASK_TERMINAL
-    return notify(state, notice, state.phase.basket)
+    """Tell staff that the result of a card payment is still unknown."""
+    if isinstance(state.phase, AwaitingTerminal):
+        return notify(state, TapNotice.AT_TERMINAL, state.phase.basket)
+    assert isinstance(state.phase, ConfirmingCharge)
+    note = "" if state.phase.tap_confirms_since_us is None else top_ups.TAP_CONFIRMS
+    return notify(state, TapNotice.ASK_TERMINAL, state.phase.basket, note)
 
 
 def _on_terminal_result(state: TapState, result: events.TerminalResult, context: TapContext) -> Transition:
@@ -296,5 +298,6 @@ def _on_terminal_result(state: TapState, result: events.TerminalResult, context:
             notice = replace(order_notice(TapNotice.CARD_NOT_CHARGED, basket), note=reason)
             unpaid = basket if order.top_up is None else top_ups.unpaid_top_up(order)
             return replace(state, phase=Idle(unpaid, context.now_us), partial=saved), (SaveOrder(saved), Show(notice))
-        case events.CardResultUnknown():
-            return notify(replace(state, phase=ConfirmingCharge(basket, request)), TapNotice.ASK_TERMINAL, basket)
+        case events.CardResultUnknown(is_manual=is_manual):
+            since_us = context.now_us if is_manual and order.top_up is not None else None
+            return wait_for_terminal(replace(state, phase=ConfirmingCharge(basket, request, since_us)))

@@ -127,6 +127,8 @@ class ConfirmingCharge:
     basket: Basket
     request: int = 0
     """The request's sequence number; 0 if it was made before a restart."""
+    tap_confirms_since_us: int | None = None
+    """Set for a top-up on a manual terminal. As with cash, its tap confirms the payment, until the order times out."""
 
 
 _TapInProgress: TypeAlias = IntentPending | Writing | ReadingBack | Committing | Acknowledging | Aborting

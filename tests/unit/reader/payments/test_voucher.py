@@ -16,11 +16,12 @@ from reader.payments import voucher
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.screen.command_parser import parse_command
-from reader.tap.events import RecordSale, Screen, Show, TapNotice
+from reader.tap.events import CardCharged, RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
-from tests.counter import EUR, MAC_KEY, Counter, notices
-from tests.unit.reader.tap.test_payment_flow import CASH, order, settled, tenders
-from tests.unit.tap_scenarios import scenario
+from tests.counter import EUR, MAC_KEY, Counter, World, greens, notices
+from tests.unit.reader.payments.test_refunds import BEER, CUP, CUPS_BACK, TIP, ring
+from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
+from tests.unit.tap_scenarios import balance, scenario
 
 VOUCHER = PaymentMethod.VOUCHER
 KEY = b"k" * 16
@@ -160,3 +161,67 @@ def test_voucher_is_rejected_without_the_key(world):
     bar.ring(Operation.SALE, 1000)
     order(bar, 1000)
     assert notices(redeem(bar, TEN)) == [voucher.NO_KEY]
+
+
+@scenario
+def test_vouchers_pay_for_goods_but_not_for_deposits_or_tips(world, bar):
+    ring(bar, CUP, CUP)
+    assert notices(redeem(bar, FIVE)) == [voucher.GOODS_ONLY]
+    assert "voucher number" not in steady_panel(bar.machine, EUR, ()).choices
+    ring(bar, BEER, CUP, TIP)
+    assert notices(redeem(bar, TEN)) == [voucher.WORTH_MORE_THAN_GOODS]
+    assert "lose EUR 5.00" in steady_panel(bar.machine, EUR, ()).staff
+    [rest] = bar.happens(Pay(VOUCHER))
+    assert "EUR 3.00 still to pay" in format_line(rest, EUR) and "goods only" in format_line(rest, EUR)
+    assert notices(redeem(bar, FIVE)) == [voucher.GOODS_ONLY], "the goods are paid already"
+    bar.happens(Pay(CASH))
+    ring(bar, BEER, CUPS_BACK)
+    assert notices(redeem(bar, FIVE)) == [TapNotice.NOTHING_TO_PAY], "the guest gets only the net amount"
+    assert tenders(bar) == [[(VOUCHER, 500), (CASH, 300)]]
+
+
+def spend_elsewhere(world: World, number: str) -> None:
+    other = world.counter("Bar B")
+    order(other, 1000)
+    assert settled(redeem(other, number))
+
+
+@pytest.mark.parametrize("step", ["cash", "card", "part", "tap", "restart"])
+def test_voucher_that_was_spent_meanwhile_is_removed_before_anything_is_charged(world, bar, step):
+    chip = world.chip(2000)
+    order(bar, 1300)
+    bar.happens(Pay(CASH, 100))
+    redeem(bar, TEN)
+    spend_elsewhere(world, TEN)
+    payments = {"cash": Pay(CASH, 200), "card": Pay(CARD), "part": Pay(WRISTBAND, 100)}
+    [screen] = bar.happens(payments[step]) if step in payments else bar.hold(chip) if step == "tap" else bar.restart()
+    assert notices([screen]) == [voucher.REMOVED]
+    assert "Bar B" in format_line(screen, EUR) and "EUR 12.00 still to pay" in format_line(screen, EUR)
+    assert not bar.at_terminal and balance(bar, chip) == 2000
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 100), (CASH, 1200)]]
+
+
+@scenario
+def test_order_whose_only_voucher_was_removed_is_no_longer_saved(world, bar):
+    order(bar, 1300)
+    redeem(bar, TEN)
+    spend_elsewhere(world, TEN)
+    assert notices(bar.happens(Pay(CASH))) == [voucher.REMOVED] and bar.half is None
+    assert greens(bar.hold(world.chip(2000))) and tenders(bar) == [[(WRISTBAND, 1300)]]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("method", [CARD, WRISTBAND])
+def test_payment_that_was_charged_is_kept_when_a_voucher_is_removed(world, bar, method, restarts):
+    chip = world.chip(2000)
+    order(bar, 1300)
+    redeem(bar, TEN)
+    bar.happens(Pay(CARD)) if method is CARD else bar.hold(chip, away_after_write=True)
+    spend_elsewhere(world, TEN)
+    if restarts:
+        bar.restart()
+    [screen] = bar.happens(CardCharged()) if method is CARD else bar.hold(chip)
+    assert notices([screen]) == [voucher.REMOVED] and "EUR 10.00 still to pay" in format_line(screen, EUR)
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(method, 300), (CASH, 1000)]]

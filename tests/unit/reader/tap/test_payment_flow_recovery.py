@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from mesh.core.kinds import Operation
 from reader.display.lines import format_line
 from reader.payments.handler import Pay
 from reader.tap import events
@@ -181,3 +182,15 @@ def test_aborting_one_tap_keeps_the_other_payments(world, bar):
     assert notices(screens) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
     assert not any("Give back" in format_line(screen, EUR) for screen in screens), "the order still counts it as paid"
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]
+
+
+@scenario
+def test_late_commit_of_a_top_up_keeps_the_cash_of_a_partially_paid_order(world, bar):
+    chip = world.chip(2000)
+    bar.ring(Operation.TOP_UP, 500)
+    bar.hold(chip, away_after_write=True)
+    order(bar, 1000)
+    bar.happens(Pay(CASH, 400))
+    assert greens(bar.hold(chip)) and balance(bar, chip) == 2500
+    bar.restart()
+    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 400), (CASH, 600)]]

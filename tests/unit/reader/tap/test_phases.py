@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from reader.tap.phases import TRANSITIONS
 from tests.counter import World
-from tests.unit.reader.payments import test_voucher
+from tests.unit.reader.payments import test_cash_rounding, test_refunds, test_top_ups, test_voucher
 from tests.unit.reader.tap import (
     test_machine,
     test_machine_restarts,
@@ -22,6 +22,9 @@ MODULES = (
     test_machine_restarts,
     test_payment_flow,
     test_payment_flow_recovery,
+    test_cash_rounding,
+    test_refunds,
+    test_top_ups,
     test_voucher,
 )
 """Each adds its scenarios when it is imported."""

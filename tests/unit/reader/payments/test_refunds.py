@@ -1,0 +1,247 @@
+"""Refunds: their allocation to payments, their cashier, and the direction that staff are told."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.kinds import Kind
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine
+from mesh.entries.supplement import Supplement
+from mesh.limits import SALE_TENDERS_MAX
+from reader.display.lines import fields, format_line
+from reader.display.panel_parts import Choice, Panel
+from reader.display.panels import steady_panel, transient_panel, without_wristbands
+from reader.orders.intent import next_basket
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments.handler import Pay
+from reader.payments.refunds import plan_refund, splits_token
+from reader.tap import events
+from reader.tap.events import TapNotice
+from tests.counter import EUR, Counter, greens, notices, reds
+from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, settled, tenders
+from tests.unit.tap_scenarios import balance, scenario
+
+VOUCHER = PaymentMethod.VOUCHER
+
+
+def line(kind: LineKind, amount_minor: int) -> OrderLine:
+    return OrderLine(kind, 1, -1 if amount_minor < 0 else 1, abs(amount_minor), 0, 0, None, amount_minor, None)
+
+
+BEER, FRIES, TIP = line(LineKind.GOODS, 500), line(LineKind.GOODS, 300), line(LineKind.TIP, 100)
+CUP, CUP_BACK, CUPS_BACK = line(LineKind.CUP_OUT, 200), line(LineKind.CUP_BACK, -200), line(LineKind.CUP_BACK, -1200)
+
+
+def sale_of(lines: list[OrderLine], payments: list[tuple[PaymentMethod, int]]) -> CheckoutOrder:
+    paid = tuple(OrderPayment(kind, amount, bytes([index])) for index, (kind, amount) in enumerate(payments))
+    return CheckoutOrder(bytes(16), Order(bytes(32), 0, 0, 0, tuple(lines)), payments=paid)
+
+
+def ring(bar: Counter, *lines: OrderLine) -> list[events.Screen]:
+    bar.world.tap_ids += 1
+    order = replace(sale_of(list(lines), []), nonce=bar.world.tap_ids.to_bytes(16, "big"), summary="beer")
+    return bar.happens(events.Arm(next_basket(order)))
+
+
+def refund_lines(bar: Counter, *lines: OrderLine) -> list[events.Screen]:
+    assert bar.machine.last_sale is not None
+    return bar.happens(events.Arm(next_basket(plan_refund(bar.machine.last_sale, b"r" * 16, lines))))
+
+
+def told(screens: list[events.Screen]) -> str:
+    return " ".join(format_line(screen, EUR) for screen in screens)
+
+
+def shown(screen: events.Screen) -> Panel:
+    transient = transient_panel(screen, EUR)
+    assert transient is not None
+    return transient[0]
+
+
+@pytest.mark.parametrize(
+    ("lines", "payments", "refunded", "expected"),
+    [
+        ([BEER, CUPS_BACK], [(WRISTBAND, -700)], [BEER], []),
+        ([BEER, CUPS_BACK], [(CASH, -700)], [CUPS_BACK], [(CASH, 1200)]),
+        ([BEER, CUP_BACK], [(CARD, 300)], [BEER], [(CARD, -300)]),
+        ([BEER, CUP_BACK], [(VOUCHER, 300)], [CUP_BACK], []),
+        ([BEER, CUP], [(VOUCHER, 500), (CASH, 200)], [BEER], [(VOUCHER, -500)]),
+        ([BEER, CUP], [(VOUCHER, 500), (CASH, 200)], [CUP], [(CASH, -200)]),
+        ([BEER, FRIES], [(VOUCHER, 500), (CASH, 300)], [FRIES], [(CASH, -300)]),
+        ([BEER, FRIES], [(VOUCHER, 500), (CASH, 300)], [BEER], [(VOUCHER, -500)]),
+        ([BEER, FRIES, CUP, CUP], [(VOUCHER, 800), (CASH, 400)], [FRIES], None),
+        ([BEER, CUP, CUP_BACK], [(VOUCHER, 500)], [BEER, CUP_BACK], None),
+    ],
+)
+def test_allocation(lines, payments, refunded, expected):
+    """An expected value of None means that the refund is refused."""
+    sale = sale_of(lines, payments)
+    refund = plan_refund(sale, b"r" * 16, refunded)
+    due = [(payment.kind, payment.amount_minor) for payment in refund.refunds_due]
+    assert (None if splits_token(refund, sale) else due) == expected
+
+
+def test_uncovered_rest_fits_into_the_sale_entry():
+    sale = sale_of([BEER, line(LineKind.CUP_BACK, -340)], [(CASH, 10)] * SALE_TENDERS_MAX)
+    assert len(plan_refund(sale, b"r" * 16, [BEER]).refunds_due) == SALE_TENDERS_MAX - 1
+    assert len(plan_refund(sale, b"r" * 16).refunds_due) == SALE_TENDERS_MAX
+
+
+@given(st.lists(st.sampled_from([BEER, FRIES, TIP, CUP, CUP_BACK, CUPS_BACK]), min_size=1, max_size=6), st.data())
+def test_partial_refunds_move_one_way_keep_vouchers_on_goods_and_can_be_completed(lines, data):
+    sale = sale_of(lines, [])
+    for method in data.draw(st.lists(st.sampled_from([VOUCHER, VOUCHER, CASH, WRISTBAND]), max_size=3)):
+        redeemed = sum(paid.amount_minor for paid in sale.payments if paid.kind is VOUCHER)
+        limit = min(sale.remaining_minor, sale.goods_minor - redeemed) if method is VOUCHER else sale.remaining_minor
+        if limit > 0:
+            amount = min(limit, data.draw(st.sampled_from([200, 300, 500])))
+            sale = sale.with_payment(OrderPayment(method, amount, bytes([len(sale.payments)])))
+    sale = sale.with_payment(OrderPayment(CARD, sale.remaining_minor, b"card"))
+    while left := list(data.draw(st.permutations(sale.content.lines))):
+        count = data.draw(st.integers(1, len(left)))
+        refund = plan_refund(sale, b"r" * 16, left[:count])
+        if splits_token(refund, sale):
+            count, refund = len(left), plan_refund(sale, b"r" * 16)
+            assert not splits_token(refund, sale), "all that is left can always be refunded"
+        assert all(due.amount_minor * refund.total_minor > 0 for due in refund.refunds_due)
+        assert abs(sum(due.amount_minor for due in refund.refunds_due)) <= abs(refund.total_minor)
+        returned = {due.reference: due.amount_minor for due in refund.refunds_due if due.amount_minor < 0}
+        payments = [
+            replace(one, amount_minor=one.amount_minor + returned.get(one.reference, 0)) for one in sale.payments
+        ]
+        sale = replace(sale, content=replace(sale.content, lines=tuple(left[count:])), payments=tuple(payments))
+        assert 0 <= sum(paid.amount_minor for paid in payments if paid.kind is VOUCHER) <= sale.goods_minor
+
+
+@scenario
+def test_refund_has_its_own_cashier_and_a_supplement_directly_before_its_sale(world, bar):
+    chip = world.chip(2000)
+    ring(bar, BEER)
+    bar.hold(chip)
+    bar.happens(events.VoidLast(b"v" * 16, cashier=7, begun_ms=99))
+    bar.hold(chip, killed_before=events.CommitEntry)
+    bar.restart()
+    bar.hold(chip)
+    assert (bar.sales[1].order.cashier, bar.sales[1].order.begun_ms) == (7, 99)
+    ring(bar, BEER, FRIES)
+    bar.happens(Pay(WRISTBAND, 500))
+    bar.hold(chip)
+    bar.happens(Pay(CASH))
+    bar.happens(events.VoidLast(b"w" * 16, cashier=8))
+    bar.happens(Pay(CASH))
+    bar.cancel()
+    refunds = [kinds for kinds in bar.transactions if Kind.SUPPLEMENT in kinds]
+    assert refunds == [[Kind.TAP, Kind.SUPPLEMENT, Kind.SALE], [Kind.ABORT, Kind.SUPPLEMENT, Kind.SALE]]
+    assert bar.supplements == [Supplement(7), Supplement(8)]
+
+
+@scenario
+def test_void_of_a_free_order_completes_at_once(world, bar):
+    ring(bar, CUP, CUP_BACK)
+    assert "nothing to give back" in told(bar.void_last())
+    assert tenders(bar) == [[], []] and notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID]
+
+
+@scenario
+def test_staff_choose_the_method_for_the_rest_that_no_payment_covers(world, bar):
+    chip = world.chip(2000)
+    ring(bar, BEER, CUP_BACK)
+    bar.hold(chip)
+    refund_lines(bar, BEER)
+    assert "EUR 2.00 still to give back. Give it back in cash" in told(bar.hold(chip))
+    bar.hold(chip, torn_after=10)
+    assert notices(bar.cancel()) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
+    assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST] and not bar.stored
+    [screen] = settled(bar.happens(Pay(CASH)))
+    assert shown(screen).staff == "Give back EUR 2.00 in cash. EUR 3.00 by wristband given back."
+    assert tenders(bar)[1] == [(WRISTBAND, -300), (CASH, -200)]
+
+
+@scenario
+def test_guest_who_owes_money_for_a_refund_pays_in_parts_and_gets_change(world, bar):
+    ring(bar, CUPS_BACK)
+    bar.happens(Pay(CASH))
+    assert "The guest must pay EUR 12.00 back: take it from the guest" in told(bar.void_last())
+    assert steady_panel(bar.machine, EUR, ("cash",)).title == "TO PAY BACK"
+    assert not greens(bar.hold(world.chip(2000))), "a wristband on the reader is not charged by accident"
+    assert "EUR 7.00 still to pay" in told(bar.happens(Pay(CASH, 500)))
+    bar.restart()
+    [screen] = settled(bar.happens(Pay(CASH, 1000)))
+    assert "EUR 12.00 paid back by the guest" in told([screen]) and screen.change_minor == 300
+    assert (shown(screen).title, shown(screen).staff) == ("PAID BACK", "Change EUR 3.00.")
+    assert tenders(bar)[1] == [(CASH, 500), (CASH, 700)]
+
+
+@scenario
+def test_deposit_on_a_wristband_is_paid_back_by_that_wristband_or_by_another_method(world, bar):
+    chip = world.chip(100)
+    ring(bar, CUPS_BACK)
+    bar.hold(chip)
+    assert "repayment of EUR 12.00: the guest pays" in told(bar.void_last())
+    assert notices(bar.hold(world.chip(2000))) == [TapNotice.NOT_THE_ONE_THAT_PAID]
+    [green] = greens(bar.hold(chip))
+    assert (shown(green).title, shown(green).staff, balance(bar, chip)) == ("PAID BACK", "Hand nothing out.", 100)
+    ring(bar, CUPS_BACK)
+    bar.hold(chip)
+    other = world.counter("bar B")
+    other.sale(1000)
+    other.hold(chip)
+    bar.void_last()
+    assert reds(bar.hold(chip)) and settled(bar.happens(Pay(CASH)))
+    assert tenders(bar)[-1] == [(CASH, 1200)]
+
+
+@scenario
+def test_card_terminal_screens_of_a_refund_never_ask_for_a_charge(world, bar):
+    ring(bar, BEER)
+    bar.happens(Pay(CARD))
+    bar.happens(events.CardCharged())
+    bar.void_last()
+    assert "Refund of EUR 5.00 to the card" in told(bar.happens(Pay(CARD)))
+    assert "Refund of EUR 5.00 to the card" in told(bar.cancel())
+    assert steady_panel(bar.machine, EUR, ()).title == "CARD REFUNDED?"
+    assert "was not refunded" in told(bar.happens(events.CardNotCharged()))
+    assert "DID refund" in told(bar.terminal_said(events.CardCharged(), bar.at_terminal[-1][1]))
+    bar.happens(Pay(CARD))
+    [screen] = settled(bar.happens(events.CardCharged()))
+    assert fields(screen)[1]["change_minor"] == 0 and shown(screen).staff == "EUR 5.00 by card given back."
+
+
+@pytest.mark.parametrize(
+    ("item", "method", "voids", "console", "page"),
+    [
+        (BEER, CASH, True, "GIVEN BACK before the restart. Hand out EUR 5.00 in cash", "Hand out EUR 5.00 in cash"),
+        (CUP_BACK, CASH, False, "GIVEN BACK before the restart. Hand out EUR 2.00", "Hand out EUR 2.00 in cash"),
+        (BEER, CARD, True, "GIVEN BACK before the restart. Do not give it back again", "Do not give it back again"),
+        (CUP_BACK, CASH, True, "PAID BACK by the guest", "do not take the money again. Hand nothing out"),
+        (BEER, WRISTBAND, True, "void of EUR 5.00 was DONE", "was DONE"),
+        (CUP_BACK, WRISTBAND, True, "repayment of EUR 2.00 was DONE", "was DONE"),
+    ],
+)
+def test_reminder_after_a_restart_tells_the_direction(world, bar, item, method, voids, console, page):
+    chip = world.chip(2000)
+
+    def pay(killed_before: type[events.Effect] | None = None) -> None:
+        if method is WRISTBAND:
+            bar.hold(chip, killed_before=killed_before)
+        elif method is CARD:
+            bar.happens(Pay(CARD))
+            bar.happens(events.CardCharged(), killed_before=killed_before)
+        else:
+            bar.happens(Pay(method), killed_before=killed_before)
+
+    ring(bar, item)
+    if voids:
+        pay()
+        bar.void_last()
+    pay(events.Show)
+    text, panel = told(bar.restart()), without_wristbands(steady_panel(bar.machine, EUR, ()))
+    assert console in text and page in panel.staff and Choice.SERVED in panel.choices
+    assert "serve " not in f"{text} {panel.staff}".lower()
+    if method is WRISTBAND:
+        assert "DONE before" in told(bar.hold(chip))
