@@ -230,7 +230,8 @@ def prices_command(prices: Path, directory: Path) -> None:
 
 
 def _change_prices(directory: Path, prices: Path, notify: _Notify) -> None:
-    from reader.program.stall import change_prices, current_prices, price_changes  # noqa: PLC0415
+    from mesh.shell.office.lists import stranded_stock_warnings  # noqa: PLC0415
+    from reader.program.stall import OFFICE, change_prices, current_prices, price_changes  # noqa: PLC0415
 
     currency, before = trio.run(current_prices, directory)
     after = trio.run(change_prices, directory, read_prices(_read_price_file(prices), currency))
@@ -239,6 +240,8 @@ def _change_prices(directory: Path, prices: Path, notify: _Notify) -> None:
         notify(line)
     if len(changes) > _CHANGES_SHOWN_MAX:
         notify(f"and {len(changes) - _CHANGES_SHOWN_MAX} more changes")
+    for warning in trio.run(stranded_stock_warnings, directory / OFFICE, [before] if before else [], after):
+        notify(warning)
     if changes:
         notify(f"The stall uses {prices} from now on. Products: {len(after.products)}.")
     else:

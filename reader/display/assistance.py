@@ -43,9 +43,11 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
         return ""
     number, balance = wristband_number(card), currency.format(max(0, account.account_minor))
     cloned = _("It was copied, and both were used. Ask the guest what he did not pay.") if account.sides else ""
-    return sentences(
-        _("Wristband {number} has {balance} in its account.").format(number=number, balance=balance), cloned
+    has = _("Wristband {number} has {balance} in its account.").format(number=number, balance=balance)
+    spent = _("The wristband shows that {amount} of it was spent.").format(
+        amount=currency.format(account.withheld_minor)
     )
+    return sentences(has, spent if account.withheld_minor else "", cloned)
 
 
 def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tuple[str, str], ...]:
@@ -56,14 +58,14 @@ def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tup
         for side in account.sides
     ]
     move = _("All his: {amount} onto a new wristband") if labels else _("{amount} onto a new wristband")
-    labels.append(move.format(amount=currency.format(account.account_minor)))
+    labels.append(move.format(amount=currency.format(account.movable_minor)))
     return tuple(zip(labels, _commands(card, account), strict=False))
 
 
 def _commands(card: bytes, account: MiniStatement) -> list[str]:
     reissue = f"reissue {wristband_number(card)}"
     disputes = [f"{reissue} not {number}" for number in range(1, len(account.sides) + 1)]
-    return [*disputes, reissue] if account.account_minor > 0 else disputes
+    return [*disputes, reissue] if account.movable_minor > 0 else disputes
 
 
 def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:

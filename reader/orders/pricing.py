@@ -51,6 +51,12 @@ class PricedOrder:
         return sum(line.gross_minor for line in self._lines())
 
     @property
+    def largest_minor(self) -> int:
+        """An upper bound on each amount in the SALE entry, and in those of its partial refunds."""
+        amounts = [line.gross_minor + line.discount_minor for line in self._lines()]
+        return max(sum(max(0, amount) for amount in amounts), -sum(min(0, amount) for amount in amounts))
+
+    @property
     def summary(self) -> str:
         served = [f"{quantity} {product.name}" for product, quantity in self.items]
         return summarise(served, [(quantity, product.name) for product, quantity in self.returned_cups])
@@ -133,7 +139,7 @@ def _price_items(parts: list[str], catalogue: Catalogue, currency: Currency | No
     largest = max((ordered | returns).values())
     if len(items) + len(issued) + len(returned) >= SALE_LINES_MAX or largest > QUANTITY_MAX:
         raise LocalError(_("that is too much for one order: ring it up in two"))
-    if abs(priced.total_minor) > AMOUNT_MINOR_MAX:
+    if priced.largest_minor > AMOUNT_MINOR_MAX:
         raise LocalError(_("that is too much money for one order: ring it up in two"))
     return priced
 

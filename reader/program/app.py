@@ -144,6 +144,7 @@ class _ReaderApp:
         )
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
+        self.tap_loop.on_read = equipment.register.sightings.add
         self._input = StaffInput(
             device, equipment.register, self._console, self.displays, commands, equipment.payment_choices, fiscal
         )

@@ -34,6 +34,7 @@ from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
 from reader.tap.state import order_notice
+from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.terms import VenueTerms
 
 IDLE_POLL_S: Final = 0.05
@@ -86,6 +87,8 @@ class TapLoop:
         """Waits until the latest screen is visible. Background work stays paused until then."""
         self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda request: None
         """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
+        self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
+        """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
         self._antenna = trio.CapacityLimiter(1)
         self._handled_uid: bytes | None = None
         """The wristband to ignore while it stays on the reader. Cleared when there is new work for it."""
@@ -251,6 +254,7 @@ class TapLoop:
             self._checkout.handle(read)
         self.recorder.mark(Measure.RISK)
         self._run_blocking_effects(chip)
+        self.on_read(read.presented)
         return chip
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:

@@ -103,13 +103,13 @@ async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
   const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || labels.amount}`;
   const commandAction = (command) => () => { desk.close(); app.do(command); };
-  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.number}, ${sale.clock}, ${app.money(sale.total_minor)}`, () => [
-    { name: labels.show, act: commandAction(`receipt ${sale.number}`) },
-    ...(app.about.prints ? [{ name: labels.print, act: commandAction(`print ${sale.number}`) }] : []),
+  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${app.money(sale.total_minor)}`, () => [
+    { name: labels.show, act: commandAction(`receipt ${sale.receipt_id}`) },
+    ...(app.about.prints ? [{ name: labels.print, act: commandAction(`print ${sale.receipt_id}`) }] : []),
     ...(sale.gives_back ? [] : [
-      { name: labels.all, data: app.money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.number}`) },
+      { name: labels.all, data: app.money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
       ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ product, quantity }) => product && quantity > 0).map((line) => ({
-        name: labels.one(`1 ${line.name}`), data: app.money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name}`), `back ${sale.number} 1 #${line.product}`),
+        name: labels.one(`1 ${line.name}`), data: app.money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name}`), `back ${sale.receipt_id} 1 #${line.product}`),
       })),
     ]),
   ], { wide: true });

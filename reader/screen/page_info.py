@@ -139,9 +139,8 @@ class PageInfo:
             name = "" if product is None else product.name
             lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor))
         total = sum(line.gross_minor for line in sale.order.lines)
-        return ReceiptSummary(
-            sale.number, format_local_time(entry.time_ms)[11:16], total, bool(sale.about), tuple(lines)
-        )
+        clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
+        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id)
 
     async def rank_products(self) -> None:
         """Rank the best sellers. Call this once before serving the page, so that buttons never move during a shift."""

@@ -184,6 +184,8 @@ class ReceiptSummary:
     total_minor: int
     gives_back: bool
     lines: tuple[ReceiptSummaryLine, ...]
+    receipt_id: str
+    """The number with the register's series, as commands need it."""
 
 
 def encode_about(about: RegisterInfo) -> str:

@@ -88,11 +88,10 @@ class StaffInput:
         return await self._register.execute(line)
 
     async def _parse(self, line: str) -> Command:
-        device = self._device
+        device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
         try:
-            return await parse_account_command(normalise_command(line), device, self._lines.last_seen) or parse_command(
-                line, self._lines.currency, device.views.catalogue, minute_now()
-            )
+            order = await parse_account_command(normalise_command(line), device, last, sighted)
+            return order or parse_command(line, self._lines.currency, device.views.catalogue, minute_now())
         except LocalError as error:
             return InvalidCommand(message_of(error))
 

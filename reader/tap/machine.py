@@ -230,11 +230,11 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return state, (Show(armed_notice(basket)),)
     if basket.card not in {b"", presented.card}:
         return notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
-    if is_replaced_wristband(basket, presented.card):
-        return notify(state, TapNotice.NOT_THE_OLD_ONE, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
     amount = amount_for(basket, presented)
+    if is_replaced_wristband(basket, presented.card) and not isinstance(amount, TapRefusal):
+        return notify(state, TapNotice.NOT_THE_OLD_ONE, basket)
     record: WristbandRecord | TapRefusal
     if isinstance(amount, TapRefusal):
         record = amount

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +11,7 @@ import pytest
 
 from tests.programs import Line, Program, run
 from tests.system.commands import STATUS
-from tests.system.deployment import Reader
+from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle
 from tests.system.test_nfc_reader import band, bar, outcome, venue
 
 __all__ = ["band", "bar", "venue"]
@@ -63,6 +64,29 @@ def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Reader, b
     second.kill()
     bar.present(band)
     assert reader.until("objection")["reason"] == "replaced"
+
+
+@pytest.mark.full
+def test_reissue_deducts_an_unreplicated_purchase_after_a_restart(tmp_path: Path, stack: ExitStack) -> None:
+    office = create_office(tmp_path / "office")
+    offline, till = Reader(enrol(office, "Bar F", "reader"), stack), Reader(enrol(office, "Till", "till"), stack)
+    load_bootstrap_bundle(office, offline.directory)
+    offline.start()
+    till.start()
+    till.tap("topup 50", "guest")
+    till.present("guest")
+    number = till.program.until("balance")["wristband"]
+    till.remove_wristband()
+    assert offline.tap("sale 15", "guest")["balance_minor"] == 3500
+
+    assert till.request(f"reissue {number}")["amount_minor"] == 5000, "the till knows no better yet"
+    till.present("guest")
+    assert till.program.until("red")["reason"] == "used_since"
+    till.remove_wristband()
+    till.program.kill()
+    till.start()
+    assert till.tap(f"reissue {number}", "new")["balance_minor"] == 3500
+    assert "moved to another one already" in till.request(f"reissue {number}")["staff"]
 
 
 @pytest.mark.full

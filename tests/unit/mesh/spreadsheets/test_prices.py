@@ -251,3 +251,10 @@ def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw():
     prices.fold(office.log_id, 1, bytes(32), frozenset({Role.MANAGER}), dearer)
     assert parse_order("beer", prices).total_minor == 900
     assert parse_order(f"@{known.digest.hex()[:16]} 1 #1", prices).total_minor == 650
+
+
+@pytest.mark.parametrize("typed", ["2 gold, gift", "2 gold, 2 cup back"])
+def test_order_is_refused_if_a_line_would_not_fit_a_sale_entry(typed):
+    rows = read_prices(b"product,price,deposit\nGold,20000000,\nBeer,5,Cup\nCup,19000000,\n", EUR)
+    with pytest.raises(LocalError, match="too much money"):
+        parse_order(typed, selling(*assign_numbers(rows, [])), EUR)
