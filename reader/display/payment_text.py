@@ -19,6 +19,9 @@ from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS
 from reader.tap.events import Amber, OrderSettled, TapNotice
 
+_ASK_FOR_PAYMENT: Final = frozenset(
+    {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST, TapNotice.CARD_NOT_CHARGED, TapNotice.TOO_MANY_PARTS}
+)
 _REPAID_BEFORE_RESTART: Final = _(
     "{amount} was PAID BACK by the guest before the restart{payments}: do not take the money again. Hand nothing out, "
     "and type 'served'."
@@ -48,7 +51,7 @@ def notice_text(screen: Amber, currency: Currency) -> str:
     )
     if notice is TapNotice.PART_CREDITED:
         return sentences(text, hand_back_text(order, currency))
-    if notice is TapNotice.STILL_TO_PAY:
+    if notice in _ASK_FOR_PAYMENT:
         return sentences(text, voucher_limit_text(order), cash_text(screen.cash_minor, currency))
     return sentences(text, screen.note) if notice is TapNotice.ASK_TERMINAL else text
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import nullcontext
 
-from mesh.core.kinds import Kind, Role
+from mesh.core.kinds import Kind
 from mesh.shell.devices.device import Device
 from reader.orders.intent import OpenIntent, SalesState, decode_open_intents
 from reader.orders.saved_order import split_intent_rows
@@ -49,8 +49,7 @@ async def open_journal(device: Device) -> DeviceJournal:
         [device.node.frontier.logs[log_id] for log_id in device.own_logs],
         SalesState(partial=partial_order),
     )
-    # Skip top-up-only devices: they have no sales, so the search would scan all of their logs.
-    if logs and Role.READER in device.certificate.roles:
+    if logs:  # Even without the reader role, a till sells for cash, bank cards and vouchers.
         sales_state = await device.read_store(
             logs[0].log_id, lambda store: restore_sales_state(newest_first(logs, store.read_entries), partial_order)
         )

@@ -295,8 +295,8 @@ def _on_terminal_result(state: TapState, result: events.TerminalResult, context:
             return _add_payment(replace(state, last_charged_request=request), order, payment, context)
         case events.CardNotCharged(reason=reason):
             saved = SavedOrder(order) if order.payments else None
-            notice = replace(order_notice(TapNotice.CARD_NOT_CHARGED, basket), note=reason)
             unpaid = basket if order.top_up is None else top_ups.unpaid_top_up(order)
+            notice = replace(order_notice(TapNotice.CARD_NOT_CHARGED, unpaid), note=reason)
             return replace(state, phase=Idle(unpaid, context.now_us), partial=saved), (SaveOrder(saved), Show(notice))
         case events.CardResultUnknown(is_manual=is_manual):
             since_us = context.now_us if is_manual and order.top_up is not None else None

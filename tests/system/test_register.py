@@ -181,3 +181,16 @@ def test_vouchers_pay_once_and_appear_in_the_report(venue: Path, register: Reade
     assert closed["tenders"]["voucher"] == {"in_minor": 500 + 435 + 500, "back_minor": 435}
     assert closed["drawer"]["expected_minor"] == 10_000 + 350 + 785 == closed["drawer"]["counted_minor"]
     assert closed["sold_minor"] == 850 + 435 - 435 + 1285
+
+
+@pytest.mark.full
+def test_till_without_the_reader_role_continues_its_receipts_after_a_restart(venue: Path, stack: ExitStack) -> None:
+    till = Reader(enrol(venue, "Till", "till"), stack)
+    till.start(nfc=False)
+    till.request("float 100")
+    till.request("order fries")
+    assert till.request("cash")["receipt"] == 1
+    till.program.quit()
+    till.start(nfc=False)
+    assert till.request("void")["amount_minor"] == 435
+    assert till.request("cash")["receipt"] == 2

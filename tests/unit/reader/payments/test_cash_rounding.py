@@ -75,6 +75,8 @@ def test_only_the_cash_that_completes_an_order_is_rounded(world, bar):
     order(bar, 998)
     bar.happens(Pay(CASH, 200))
     bar.happens(Pay(CARD))
+    assert "In cash, rounded: EUR 8.00" in told(bar.happens(events.CardNotCharged()))
+    bar.happens(Pay(CARD))
     bar.happens(events.CardCharged())
     assert tenders(bar) == [[(CASH, 200), (CARD, 798)]] and not bar.supplements
 
