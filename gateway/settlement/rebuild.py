@@ -20,7 +20,7 @@ from mesh.errors import PeerError
 
 POSTING_RULES_VERSION: Final = 4
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
-_TAP_RULES_VERSION: Final = 3
+TAP_RULES_VERSION: Final = 3
 """The oldest version that posts and quarantines entries as the current one does."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
@@ -32,7 +32,7 @@ def current_rules_row(logs: LedgerLogs) -> RulesRow:
 
 def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
     """Return True if a rebuild would change no posting and no quarantine verdict."""
-    versions = range(_TAP_RULES_VERSION, POSTING_RULES_VERSION + 1)
+    versions = range(TAP_RULES_VERSION, POSTING_RULES_VERSION + 1)
     return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
 
 
