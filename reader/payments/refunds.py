@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import OrderLine
 from mesh.limits import SALE_TENDERS_MAX
 from reader.orders.order import CheckoutOrder, OrderPayment
@@ -45,8 +46,12 @@ def plan_refund(
 
 
 def splits_token(refund: CheckoutOrder, sale: CheckoutOrder) -> bool:
-    """Return True if `refund` must be refused, because rule 3 would require returning only part of a token."""
-    return -_total(_tokens(refund.refunds_due)) < _tokens_to_return_minor(refund, sale)
+    """Return True if `refund` breaks rule 3 and must be refused. A refund of all that is left never does."""
+    redeemed, returned = _tokens(sale.payments), _tokens(refund.refunds_due)
+    in_full = {(token.reference, -token.amount_minor) for token in redeemed}
+    if any((due.reference, due.amount_minor) not in in_full for due in returned):
+        return True
+    return sum(token.amount_minor for token in (*redeemed, *returned)) > sale.goods_minor + refund.goods_minor
 
 
 def _propose_repayment(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
@@ -54,25 +59,26 @@ def _propose_repayment(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[Orde
 
 
 def _allocate_to_payments(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
-    remaining, required = -refund.total_minor, _tokens_to_return_minor(refund, sale)
-    money, tokens = list[OrderPayment](), list[OrderPayment]()
-    for token in reversed(_tokens(sale.payments)):
-        if -_total(tokens) < required and 0 < token.amount_minor <= remaining:
-            tokens.append(_reverse(token, token.amount_minor))
-            remaining -= token.amount_minor
-    for payment in reversed(_money(sale.payments)):
+    remaining, due = -refund.total_minor, list[OrderPayment]()
+    for payment in reversed([*_tokens(sale.payments), *_merge_cash(_money(sale.payments))]):
         if (amount := min(remaining, payment.amount_minor)) > 0:
-            money.append(_reverse(payment, amount))
+            due.append(_reverse(payment, amount))
             remaining -= amount
     # An uncovered rest needs a tender of its own in the SALE entry.
-    return (*money, *tokens)[-(SALE_TENDERS_MAX - bool(remaining)) :]
+    return tuple(due[-(SALE_TENDERS_MAX - bool(remaining)) :])
 
 
-def _tokens_to_return_minor(refund: CheckoutOrder, sale: CheckoutOrder) -> int:
-    """Return the least value of tokens that `refund` must return."""
-    redeemed, kept_goods = _total(_tokens(sale.payments)), sale.goods_minor + refund.goods_minor
-    uncovered = -refund.total_minor - sum(max(0, payment.amount_minor) for payment in _money(sale.payments))
-    return min(redeemed, max(redeemed - kept_goods, uncovered, 0))
+def _merge_cash(payments: Sequence[OrderPayment]) -> list[OrderPayment]:
+    """Combine all cash payments in the place of the last one, so that a refund in cash is rounded only once."""
+    merged, cash_minor = list[OrderPayment](), 0
+    for payment in payments:
+        if payment.kind is PaymentMethod.CASH:
+            cash_minor += payment.amount_minor
+            others = [other for other in merged if other.kind is not PaymentMethod.CASH]
+            merged = [*others, OrderPayment(PaymentMethod.CASH, cash_minor)]
+        else:
+            merged.append(payment)
+    return merged
 
 
 def _reverse(payment: OrderPayment, amount_minor: int) -> OrderPayment:
@@ -87,10 +93,6 @@ def _tokens(payments: Iterable[OrderPayment]) -> list[OrderPayment]:
 
 def _money(payments: Iterable[OrderPayment]) -> list[OrderPayment]:
     return [payment for payment in payments if not HANDLERS[payment.kind].is_token]
-
-
-def _total(payments: Iterable[OrderPayment]) -> int:
-    return sum(payment.amount_minor for payment in payments)
 
 
 def _negate(line: OrderLine) -> OrderLine:

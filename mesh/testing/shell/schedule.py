@@ -21,6 +21,7 @@ from mesh.testing.shell.machine import SimMachine
 from mesh.testing.shell.people import PATIENCE_S, VisitResult, resolve_open_taps, sale, top_up, visit
 from mesh.testing.shell.split_payments import InstantCardTerminal, ScriptedOrder, ScriptedPayment, SimCashier
 from mesh.testing.shell.transport import MemoryNetwork
+from mesh.testing.venue_sim.cash_drawer import COIN_MINOR
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority, derive_seed
 from mesh.testing.virtual.trace import Trace
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
@@ -81,6 +82,7 @@ class ShellScenario:
             event=derive_seed(seed, "event")[:4],
             card_id_key=derive_seed(seed, "ids")[:16],
             card_mac_key=derive_seed(seed, "macs")[:16],
+            cash_rounding_minor=COIN_MINOR,
         )
         self._scratch = resources.enter_context(simulated_disk())
         venue = VenueAuthority(f"simulated {seed}")

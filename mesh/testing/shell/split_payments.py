@@ -162,6 +162,7 @@ class ScriptedOrder:
         match payment:
             case Pay(PaymentMethod.CASH, amount_minor=handed):
                 due = order.remaining_minor if is_last or handed is None else handed
+                due = staff.drawer.in_coins(due)
                 staff.cash_requested_minor += due - staff.drawer.on_counter_minor
                 staff.drawer.on_counter_minor = due
                 checkout.command(Pay(PaymentMethod.CASH, due))

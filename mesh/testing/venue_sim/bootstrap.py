@@ -13,6 +13,7 @@ from mesh.core.offline_limits import ConfiguredLimits
 from mesh.device.writing import write_batches
 from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
 from mesh.testing.scenario import Scenario
+from mesh.testing.venue_sim.cash_drawer import COIN_MINOR
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
@@ -83,6 +84,7 @@ def make_venue_config(office: EnrolledDevice, scenario: Scenario) -> ConfigField
         per_tap_cap_minor=scenario.limits.per_tap_cap_cents,
         event=office.venue.root.venue_id[:4],
         card_id_key=CARD_ID_KEY,
+        cash_rounding_minor=COIN_MINOR,
         limits=ConfiguredLimits(
             offline_ceiling_minor=scenario.limits.offline_ceiling_cents,
             offline_taps_max=scenario.limits.offline_taps,

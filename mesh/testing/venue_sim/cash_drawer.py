@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
@@ -16,16 +17,21 @@ from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.views.register.day import BusinessDay, add_entry
 from mesh.views.sales.journal import CASH_IN_OPERATIONS
+from reader.orders.intent import Intent
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
 from reader.tap.machine import TapState
+
+COIN_MINOR: Final = 5
+"""The smallest coin of a simulated venue, to which it rounds cash."""
 
 
 @dataclass(slots=True)
 class SimCashDrawer:
     """The cash and orders that one bar's staff handled. Amounts are in minor currency units."""
 
+    coin_minor: int = COIN_MINOR
     cash_minor: int = 0
     """Net cash added since opening."""
     on_counter_minor: int = 0
@@ -44,11 +50,11 @@ class SimCashDrawer:
             case OrderSettled(order=order):
                 self._record_payments(order)
             case Green(intent=intent):
-                self._record_approval(intent.tap_id, intent.operation, intent.amount_minor)
+                self._record_approval(intent.operation, intent)
                 if intent.order_after is not None:
                     self._record_payments(intent.order_after)
-            case Amber(notice=TapNotice.PAID_BEFORE_RESTART, tap_id=tap_id, operation=Operation() as operation):
-                self._record_approval(tap_id, operation, screen.amount_minor)
+            case Amber(notice=TapNotice.PAID_BEFORE_RESTART, operation=Operation() as operation):
+                self._record_approval(operation, screen)
             case Amber(notice=TapNotice.CANCELLED | TapNotice.PART_CREDITED, order=CheckoutOrder() as order):
                 return self._refund(order)
             case Amber(order=CheckoutOrder() as order) if order.nonce not in self.refunded_orders:
@@ -57,10 +63,15 @@ class SimCashDrawer:
                 pass
         return 0
 
-    def _record_approval(self, tap_id: bytes, operation: Operation, amount_minor: int) -> None:
-        if tap_id not in self.approved_taps:
-            self.approved_taps.add(tap_id)
-            self.cash_minor += amount_minor * ((operation in CASH_IN_OPERATIONS) - (operation is Operation.PAYOUT))
+    def in_coins(self, amount_minor: int) -> int:
+        """Return the nearest amount that a guest can put down."""
+        return round(amount_minor / self.coin_minor) * self.coin_minor
+
+    def _record_approval(self, operation: Operation, tap: Intent | Amber) -> None:
+        if tap.tap_id not in self.approved_taps and not tap.is_paid_by_card:
+            cash_minor = tap.amount_minor if tap.cash_minor is None else tap.cash_minor
+            self.cash_minor += cash_minor * ((operation in CASH_IN_OPERATIONS) - (operation is Operation.PAYOUT))
+        self.approved_taps.add(tap.tap_id)
 
     def _record_payments(self, order: CheckoutOrder) -> None:
         """Move confirmed cash from the counter to the drawer, and refunded cash from the drawer to the guest."""
@@ -111,8 +122,12 @@ def reconcile_register(
     expected = day.expected_minor + _total_by_method(payments, PaymentMethod.CASH)
     if drawer.cash_minor != expected:
         yield f"expects {expected} in its drawer, which contains {drawer.cash_minor}"
+    if drawer.cash_minor % drawer.coin_minor:
+        yield f"asked for cash that no coins can make up: its drawer contains {drawer.cash_minor}"
     cards = day.tenders[PaymentMethod.CARD]
-    charged = cards.in_minor - cards.back_minor + _total_by_method(payments, PaymentMethod.CARD)
+    charged = (
+        cards.in_minor - cards.back_minor + day.card_top_ups_minor + _total_by_method(payments, PaymentMethod.CARD)
+    )
     if cards_minor != charged:
         yield f"logged bank card payments of {charged}, but the terminal charged {cards_minor}"
     yield from _check_served_orders(drawer, sales)
@@ -120,7 +135,7 @@ def reconcile_register(
 
 
 def _total_by_method(payments: Sequence[OrderPayment], kind: PaymentMethod) -> int:
-    return sum(payment.amount_minor for payment in payments if payment.kind is kind)
+    return sum(payment.rounded_minor for payment in payments if payment.kind is kind)
 
 
 def _total_paid(sale: SaleBody) -> int:

@@ -256,11 +256,11 @@ class SplitPaymentDriver:
             case PaymentStep.CASH if due < 0:
                 checkout.enter(Pay(PaymentMethod.CASH))
             case PaymentStep.CASH:
-                drawer.on_counter_minor = due
+                drawer.on_counter_minor = drawer.in_coins(due)
                 note = next((note for note in BANKNOTES_MINOR if note >= due), None)
                 checkout.enter(Pay(PaymentMethod.CASH, note if self._rng.random() < 0.5 else None))
             case PaymentStep.PARTIAL_CASH:
-                drawer.on_counter_minor = part
+                drawer.on_counter_minor = drawer.in_coins(part)
                 checkout.enter(Pay(PaymentMethod.CASH, part))
             case _:
                 another = step is PaymentStep.ANOTHER_BAND and len(job.guests) > 1

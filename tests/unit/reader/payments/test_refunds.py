@@ -69,11 +69,12 @@ def shown(screen: events.Screen) -> Panel:
         ([BEER, CUPS_BACK], [(WRISTBAND, -700)], [BEER], []),
         ([BEER, CUPS_BACK], [(CASH, -700)], [CUPS_BACK], [(CASH, 1200)]),
         ([BEER, CUP_BACK], [(CARD, 300)], [BEER], [(CARD, -300)]),
+        ([BEER, FRIES], [(CASH, 300), (WRISTBAND, 100), (CASH, 400)], [BEER], [(CASH, -500)]),
         ([BEER, CUP_BACK], [(VOUCHER, 300)], [CUP_BACK], []),
-        ([BEER, CUP], [(VOUCHER, 500), (CASH, 200)], [BEER], [(VOUCHER, -500)]),
+        ([BEER, CUP], [(VOUCHER, 500), (CASH, 200)], [BEER], None),
         ([BEER, CUP], [(VOUCHER, 500), (CASH, 200)], [CUP], [(CASH, -200)]),
         ([BEER, FRIES], [(VOUCHER, 500), (CASH, 300)], [FRIES], [(CASH, -300)]),
-        ([BEER, FRIES], [(VOUCHER, 500), (CASH, 300)], [BEER], [(VOUCHER, -500)]),
+        ([BEER, FRIES], [(VOUCHER, 500), (VOUCHER, 300)], [FRIES], [(VOUCHER, -300)]),
         ([BEER, FRIES, CUP, CUP], [(VOUCHER, 800), (CASH, 400)], [FRIES], None),
         ([BEER, CUP, CUP_BACK], [(VOUCHER, 500)], [BEER, CUP_BACK], None),
     ],
@@ -87,7 +88,7 @@ def test_allocation(lines, payments, refunded, expected):
 
 
 def test_uncovered_rest_fits_into_the_sale_entry():
-    sale = sale_of([BEER, line(LineKind.CUP_BACK, -340)], [(CASH, 10)] * SALE_TENDERS_MAX)
+    sale = sale_of([BEER, line(LineKind.CUP_BACK, -340)], [(WRISTBAND, 10)] * SALE_TENDERS_MAX)
     assert len(plan_refund(sale, b"r" * 16, [BEER]).refunds_due) == SALE_TENDERS_MAX - 1
     assert len(plan_refund(sale, b"r" * 16).refunds_due) == SALE_TENDERS_MAX
 
@@ -95,13 +96,13 @@ def test_uncovered_rest_fits_into_the_sale_entry():
 @given(st.lists(st.sampled_from([BEER, FRIES, TIP, CUP, CUP_BACK, CUPS_BACK]), min_size=1, max_size=6), st.data())
 def test_partial_refunds_move_one_way_keep_vouchers_on_goods_and_can_be_completed(lines, data):
     sale = sale_of(lines, [])
-    for method in data.draw(st.lists(st.sampled_from([VOUCHER, VOUCHER, CASH, WRISTBAND]), max_size=3)):
+    for method in data.draw(st.lists(st.sampled_from([VOUCHER, VOUCHER, WRISTBAND]), max_size=3)):
         redeemed = sum(paid.amount_minor for paid in sale.payments if paid.kind is VOUCHER)
         limit = min(sale.remaining_minor, sale.goods_minor - redeemed) if method is VOUCHER else sale.remaining_minor
         if limit > 0:
             amount = min(limit, data.draw(st.sampled_from([200, 300, 500])))
             sale = sale.with_payment(OrderPayment(method, amount, bytes([len(sale.payments)])))
-    sale = sale.with_payment(OrderPayment(CARD, sale.remaining_minor, b"card"))
+    sale = sale.with_payment(OrderPayment(CASH, sale.remaining_minor))
     while left := list(data.draw(st.permutations(sale.content.lines))):
         count = data.draw(st.integers(1, len(left)))
         refund = plan_refund(sale, b"r" * 16, left[:count])
