@@ -14,7 +14,7 @@ from mesh.views.membership.devices import DevicesView
 from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
 from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.register.voucher_number import group_digits
-from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, VouchersView
+from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
 
 
@@ -78,7 +78,6 @@ def list_reimbursements(accounts: WristbandAccounts, logs: LedgerLogs, limit: in
 def vouchers_used_twice(rows: LedgerRows, logs: LedgerLogs) -> list[ReusedVoucher]:
     """Return the vouchers that paid for more than one sale, sorted by number."""
     vouchers = VouchersView(logs.trust)
-    names = {log.log_id: log.certificate.name for log in logs.by_id.values()}
     for log in logs.by_id.values():
         for entry_id, data in rows.entries(log.number) if log.lane is Lane.MONEY else ():
             if (
@@ -87,10 +86,12 @@ def vouchers_used_twice(rows: LedgerRows, logs: LedgerLogs) -> list[ReusedVouche
                 and log.certificate.roles & SELLING
             ):
                 vouchers.add(log.log_id, entry.seq, entry_id, entry.time_ms, entry.body)
+
+    def describe(use: Redemption) -> VoucherSale:
+        register = logs.by_id[use.log_id].certificate
+        return VoucherSale(register.name, use.receipt, use.amount_minor, use.time_ms, register.receipt_id(use.receipt))
+
     return [
-        ReusedVoucher(
-            group_digits(number.decode()),
-            tuple(VoucherSale(names[use.log_id], use.receipt, use.amount_minor, use.time_ms) for use in uses),
-        )
+        ReusedVoucher(group_digits(number.decode()), tuple(map(describe, uses)))
         for number, uses in vouchers.used_twice().items()
     ]

@@ -192,6 +192,8 @@ class VoucherSale:
     amount_minor: int
     time_ms: int
     """Unix time on the device's clock."""
+    receipt_id: str = ""
+    """The receipt number as printed, with the series of a replacement register."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -130,7 +130,9 @@ def _missing_taps_line(missing: MissingTaps, money: Callable[[int], str]) -> str
 
 
 def _reused_voucher_line(voucher: ReusedVoucher, money: Callable[[int], str]) -> str:
-    sales = ", ".join(f"{money(sale.amount_minor)} at {sale.device}, receipt {sale.receipt}" for sale in voucher.sales)
+    sales = ", ".join(
+        f"{money(sale.amount_minor)} at {sale.device}, receipt {sale.receipt_id}" for sale in voucher.sales
+    )
     return f"voucher {voucher.number} was used {len(voucher.sales)} times, and each of these sales stands: {sales}"
 
 

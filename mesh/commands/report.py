@@ -105,7 +105,8 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
 
 def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: int | None) -> Iterator[str]:
     currency = logs.currency
-    yield f"{journal.register.name}, amounts in {currency.code}"
+    series = journal.register.receipt_series
+    yield f"{journal.register.name}{f', receipt series {series}' if series > 1 else ''}, amounts in {currency.code}"
     if journal.missing:
         yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
     if journal.invalid:
@@ -204,7 +205,9 @@ def _rate_label(group: SalesGroup) -> str:
 
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
-    return z_report.ReportHeading(journal.register.name, _format_minute, lambda number: logs.cashiers.get(number, ""))
+    return z_report.ReportHeading(
+        journal.register.name, _format_minute, lambda number: logs.cashiers.get(number, ""), journal.register.receipt_id
+    )
 
 
 def _format_minute(time_ms: int) -> str:
@@ -222,7 +225,8 @@ def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
     for daily in journal.days:
         fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
-        print_json({**fields, "fingerprint": journal.register.fingerprint, **integrity})
+        identity = {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
+        print_json({**fields, **identity, **integrity})
 
 
 def _csv_rows(logs: RegisterJournals) -> Iterator[Sequence[str | int]]:

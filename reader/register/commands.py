@@ -176,8 +176,9 @@ class Register:
 
     def _report(self, day: BusinessDay) -> RegisterReply:
         names = cashier_names(self._device.views.staff.known())
+        register = self._device.certificate
         heading = z_report.ReportHeading(
-            self._device.certificate.name, format_local_time, lambda number: names.get(number, "")
+            register.name, format_local_time, lambda number: names.get(number, ""), register.receipt_id
         )
         text, translated = (
             "\n".join(z_report.z_report_lines(day, heading, self._currency(), translate))

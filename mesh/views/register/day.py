@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from itertools import groupby
-from operator import add
 from typing import Final
 
 from mesh.core.chain import Fields
@@ -67,7 +66,7 @@ class CashierTotal:
     paid_out_minor: int = 0
 
     def __add__(self, other: CashierTotal) -> CashierTotal:
-        return CashierTotal(*map(add, astuple(self), astuple(other)))
+        return CashierTotal(*map(sum, zip(astuple(self), astuple(other), strict=True)))
 
 
 @dataclass(slots=True)

@@ -37,6 +37,8 @@ class ReportHeading:
     """Formats Unix time in milliseconds as a local date and time."""
     name_of: Callable[[int], str]
     """Returns the name for a cashier number, or ""."""
+    receipt_id: Callable[[int], str] = str
+    """Returns the printed identifier of a receipt number."""
 
 
 def z_report_lines(
@@ -48,7 +50,8 @@ def z_report_lines(
     yield say(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
     if is_closed:
         yield say(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))
-    receipts = _("Receipts {first} - {last}").format(first=day.first_receipt, last=day.last_receipt)
+    first, last = map(heading.receipt_id, (day.first_receipt, day.last_receipt))
+    receipts = _("Receipts {first} - {last}").format(first=first, last=last)
     yield say(receipts if day.receipts else _("No receipts"))
     sections = _Sections(day, heading, currency, say)
     for section in (
