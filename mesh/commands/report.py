@@ -205,8 +205,9 @@ def _rate_label(group: SalesGroup) -> str:
 
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
+    register, names = journal.register, logs.cashiers
     return z_report.ReportHeading(
-        journal.register.name, _format_minute, lambda number: logs.cashiers.get(number, ""), journal.register.receipt_id
+        register.name, _format_minute, lambda number: names.get(number, ""), register.receipt_id
     )
 
 
@@ -225,8 +226,8 @@ def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
     for daily in journal.days:
         fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
-        identity = {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
-        print_json({**fields, **identity, **integrity})
+        fields |= {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
+        print_json({**fields, **integrity})
 
 
 def _csv_rows(logs: RegisterJournals) -> Iterator[Sequence[str | int]]:
