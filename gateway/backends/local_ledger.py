@@ -18,8 +18,8 @@ from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
-from gateway.settlement.database import open_read_only, select
-from gateway.settlement.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.database import close, open_database, open_read_only, select, transaction
+from gateway.settlement.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.upstreams.addresses import is_sales_key
 from mesh.core.certificate import VenueRoot
@@ -119,8 +119,11 @@ class LocalLedger(SqliteLedger):
 
 
 def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
-    """Open the ledger, recreating it if it is damaged or uses another version of the posting rules."""
-    if path.exists() and not _is_reusable(path, root):
+    """Open the ledger, recreating it if it is damaged or if its version of the rules posts taps differently."""
+    rules = _stored_rules(path, root)
+    if rules is not None and TAP_RULES_VERSION <= rules < POSTING_RULES_VERSION:
+        _adopt_current_rules(path, root)
+    elif path.exists() and rules != POSTING_RULES_VERSION:
         try:
             for name in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
                 name.unlink(missing_ok=True)
@@ -129,9 +132,20 @@ def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
     return LocalLedger(path, root)
 
 
-def _is_reusable(path: Path, root: VenueRoot) -> bool:
+def _stored_rules(path: Path, root: VenueRoot) -> int | None:
+    """Return the ledger's version of the posting rules, or None if the file is missing or unusable."""
     try:
         with closing(open_read_only(path, root.venue_id)) as db:
-            return select(db, "SELECT number FROM rules") == [(POSTING_RULES_VERSION,)]
+            return next((number for (number,) in select(db, "SELECT number FROM rules")), None)
     except (LocalError, StorageError):
-        return False
+        return None
+
+
+def _adopt_current_rules(path: Path, root: VenueRoot) -> None:
+    """Avoid a rebuild that would change only the stock, which backends do not receive."""
+    db = open_database(path, root.venue_id)
+    try:
+        with transaction(db):
+            db.execute("UPDATE rules SET number = ?", (POSTING_RULES_VERSION,))
+    finally:
+        close(db)

@@ -60,12 +60,12 @@ SALES: Final = EventTable(
     """\
 CREATE TABLE IF NOT EXISTS tapmesh_sale (
   sale text PRIMARY KEY, revision bigint NOT NULL, bar text NOT NULL, register text NOT NULL, receipt bigint NOT NULL,
-  at timestamptz NOT NULL, cashier bigint NOT NULL, cashier_name text, about text,
+  receipt_id text NOT NULL, at timestamptz NOT NULL, cashier bigint NOT NULL, cashier_name text, about text,
   total bigint NOT NULL, rounding bigint NOT NULL, currency char(3) NOT NULL,
   lines jsonb NOT NULL, discounts jsonb NOT NULL, payments jsonb NOT NULL,
   received timestamptz NOT NULL DEFAULT now())""",
     (
-        *("revision", "bar", "register", "receipt", "cashier", "cashier_name", "about"),
+        *("revision", "bar", "register", "receipt", "receipt_id", "cashier", "cashier_name", "about"),
         *("total", "rounding", "lines", "discounts", "payments"),
     ),
 )

@@ -76,6 +76,7 @@ class SaleEvent:
     bar: str
     register: str
     receipt: int
+    receipt_id: str
     time: datetime
     cashier: int
     cashier_name: str | None
@@ -130,6 +131,7 @@ def build_sale_event(
         bar=log.certificate.name,
         register=str(serial),
         receipt=sale.number,
+        receipt_id=log.certificate.receipt_id(sale.number),
         time=event_time(entry.time_ms),
         cashier=context.cashier,
         cashier_name=context.cashier_name,

@@ -118,17 +118,17 @@ class Shop:
 
     def accounts(self) -> Counter[str]:
         """What each account comes to."""
-        return Counter(dict(self._select("SELECT account, SUM(amount) FROM tap GROUP BY account")))
+        return Counter(dict(self.select("SELECT account, SUM(amount) FROM tap GROUP BY account")))
 
     def sales(self) -> list[dict[str, Any]]:
-        return [json.loads(sale) for (sale,) in self._select("SELECT json FROM sale")]
+        return [json.loads(sale) for (sale,) in self.select("SELECT json FROM sale")]
 
     def sums_of_the_page(self) -> list[dict[str, int]]:
         """What each query of its section on sums comes to."""
         (queries,) = re.findall(r"^## Sums\n\n```sql\n(.*?)^```", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE)
-        return [dict(self._select(query)) for query in re.sub("--.*", "", queries).split(";") if query.strip()]
+        return [dict(self.select(query)) for query in re.sub("--.*", "", queries).split(";") if query.strip()]
 
-    def _select(self, query: str) -> Sequence[Any]:
+    def select(self, query: str) -> Sequence[Any]:
         with closing(sqlite3.connect(self._directory / "taps.db")) as store:
             return store.execute(query).fetchall()
 

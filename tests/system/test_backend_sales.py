@@ -89,19 +89,22 @@ def test_receiver_gets_earlier_sales_once_the_option_is_added_despite_a_kill(reg
 
 
 @pytest.mark.full
-def test_local_ledger_moves_between_a_release_and_this_version(register, tmp_path):
+def test_upgrade_resends_no_tap_and_a_downgrade_loses_no_sale(register, tmp_path):
     release = unpack(RELEASES[-1], tmp_path / "release")
     with shop(tmp_path, secret_of(register.directory)) as backend:
         backend.open()
         for _ in range(2):
             register.sell_beers(1)
             with Program(GATEWAY, "run", *options(register), "--upstream", backend.address, tree=release) as program:
-                while program.until("told") and backend.accounts() != register.expected:
-                    pass
+                program.until("told")
+                wait_until(lambda: backend.accounts() == register.expected)
+                until_delivered(program)
             register.sell_beers(1)
             with gateway(register, f"sales+{backend.address}") as program:
                 until_delivered(program)
+                assert sum(line["taps"] for line in program.seen if line["event"] == "told") <= 4
             assert (backend.accounts(), len(backend.sales())) == (register.expected, register.receipts)
+        assert len(backend.select("SELECT DISTINCT revision FROM tap")) == 1
 
 
 @pytest.mark.full
