@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from typing import Final
 
 from gateway.settlement import closing, results
 from gateway.settlement.accounts import WristbandAccounts
@@ -38,6 +38,8 @@ from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.register.sales import product_names
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
+
+_UNLIMITED: Final = 2**63 - 1
 
 
 class VenueLedger:
@@ -393,7 +395,7 @@ class VenueLedger:
             balances = ((history.card, history.books.account.balance_minor) for history in self.cards())
             return {wristband: balance for wristband, balance in balances if balance}
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
-        return dict(self._rows.creditors(sys.maxsize)) | overdrawn
+        return dict(self._rows.creditors(_UNLIMITED)) | overdrawn
 
     def left_on_wristbands(self, limit: int) -> list[tuple[bytes, int]]:
         """Return (wristband id, balance) for the `limit` largest balances."""
