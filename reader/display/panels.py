@@ -177,6 +177,8 @@ def _armed(phase: Armed, currency: Currency, choices: tuple[str, ...]) -> Panel:
         attendee, staff = _("You get this much back."), HANDLERS[basket.refund_method].refund_instruction
     elif basket.refund_method is not None:
         attendee, staff = _("Please pay this much back."), _("Take it from the guest.")
+    elif basket.card and basket.is_refund and not pays_guest:
+        staff = _("From the guest's own wristband.")
     elif basket.card:
         title = _("TO CORRECT") if basket.operation is Operation.REISSUE else title
         staff = _ONLY_ON.get(basket.operation, _("On the wristband that was held before, and on no other."))
@@ -223,7 +225,7 @@ def _green(screen: Green, currency: Currency) -> Panel:
     elif (items := products_of(intent)) and (is_served(intent) or payment_text.has_goods(intent.order)):
         staff = _("Serve {items}.").format(items=items)
     if intent.cash_minor is not None and intent.operation is Operation.PAYOUT:
-        amount, staff = intent.cash_minor, sentences(staff, payment_panels.rounded_from(amount, currency))
+        amount = intent.cash_minor
     else:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     attendee = _("{amount} on your wristband.").format(amount=currency.format(screen.balance_minor))
@@ -242,7 +244,8 @@ def _red(screen: Red, currency: Currency) -> Panel:
 
 def _amber(screen: Amber, currency: Currency) -> Panel:
     style = notice_style(screen.notice, screen.operation)
-    amount, attendee = "" if screen.operation is None else _amount(screen.amount_minor, currency), style.attendee
+    amount = "" if screen.operation is None else _amount(payment_text.notice_amount_minor(screen), currency)
+    attendee = style.attendee
     if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
         attendee = _("If your wristband shows less than before, please ask at the till.")
     elif screen.notice is TapNotice.CANCELLED and screen.is_paid_by_card:

@@ -9,7 +9,7 @@ from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, sentences, with_full_stop
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.payment_text import cash_text, has_goods, payments_text, refund_instruction, voucher_limit_text
+from reader.display.payment_text import cash_text, has_goods, payments_text, refund_instruction
 from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket
 from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
@@ -17,6 +17,7 @@ from reader.orders.order import CheckoutOrder
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
 from reader.payments.top_ups import ARM_AGAIN, TAP_CONFIRMS
+from reader.payments.voucher import is_limited_to_goods
 from reader.payments.wristband import WristbandHandler
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
@@ -56,7 +57,9 @@ def open_order_panel(
         return None
     else:
         panel = _unpaid(basket)
-    amount, staff = currency.format(basket.amount_minor), with_cash_text(panel.staff, basket, currency)
+    # Below a progress bar there is room for only one sentence.
+    shortened = "" if panel.progress and basket.cash_minor is not None else panel.staff
+    amount, staff = currency.format(basket.amount_minor), with_cash_text(shortened, basket, currency)
     return replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
 
 
@@ -65,10 +68,6 @@ def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:
     if basket.cash_minor is None:
         return staff
     return sentences(staff and with_full_stop(staff), cash_text(basket.cash_minor, currency))
-
-
-def rounded_from(exact_minor: int, currency: Currency) -> str:
-    return _("Rounded from {amount}.").format(amount=currency.format(abs(exact_minor)))
 
 
 def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
@@ -86,8 +85,6 @@ def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
         change = currency.format(screen.change_minor)
         attendee = _("Your change: {change}").format(change=change)
         staff = sentences(_("Change {change}.").format(change=change), staff)
-    if order.rounding_minor:
-        staff = sentences(staff, rounded_from(order.total_minor, currency))
     return Panel(Light.GREEN, title, currency.format(abs(order.total_minor + order.rounding_minor)), attendee, staff)
 
 
@@ -139,10 +136,13 @@ def _partially_paid(order: CheckoutOrder, currency: Currency) -> Panel:
     payments = payments_text(order.payments, currency)
     progress = (abs(order.total_minor - order.remaining_minor), abs(order.total_minor))
     if order.total_minor < 0:
-        staff = sentences(_("{payments} given back.").format(payments=payments), refund_instruction(order, currency))
+        method = order.required_method
+        instruction = "" if method is None else HANDLERS[method].refund_instruction
+        staff = instruction or _("{payments} given back.").format(payments=payments)
         return Panel(Light.PLAIN, _("STILL TO GIVE"), "", _("One moment, please."), staff, progress=progress)
-    attendee = _("Another wristband, or another way to pay.")
-    staff = sentences(_("{payments} paid.").format(payments=payments), voucher_limit_text(order))
+    attendee, staff = _("Another wristband, or another way to pay."), _("{payments} paid.").format(payments=payments)
+    if is_limited_to_goods(order):
+        attendee = staff = _("A voucher pays for goods only.")
     return Panel(Light.PLAIN, _("STILL TO PAY"), "", attendee, staff, progress=progress, asks_for_wristband=True)
 
 

@@ -15,10 +15,12 @@ from reader.display.notices import notice_style
 from reader.orders.operations import PAYS_GUEST
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import voucher
+from reader.payments.cash import CashHandler
 from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS
 from reader.tap.events import Amber, OrderSettled, TapNotice
 
+_CASH_NOTICES: Final = frozenset({CashHandler.refund_notice, CashHandler.repayment_notice})
 _ASK_FOR_PAYMENT: Final = frozenset(
     {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST, TapNotice.CARD_NOT_CHARGED, TapNotice.TOO_MANY_PARTS}
 )
@@ -36,9 +38,10 @@ def payments_text(payments: Iterable[OrderPayment], currency: Currency) -> str:
 
 def notice_text(screen: Amber, currency: Currency) -> str:
     """Fill in the staff text of an order notice or of a payment method's notice."""
-    notice, order, amount = screen.notice, screen.order, currency.format(screen.amount_minor)
+    notice, order, amount = screen.notice, screen.order, currency.format(notice_amount_minor(screen))
+    in_cash = "" if notice in _CASH_NOTICES else cash_text(screen.cash_minor, currency)
     if isinstance(notice, PaymentNotice):
-        return _payment_notice_text(notice, screen, currency)
+        return sentences(notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose), in_cash)
     payments = "" if order is None else payments_text(order.payments, currency)
     is_repaid = notice is TapNotice.SOLD_BEFORE_RESTART and screen.is_refund and screen.operation is Operation.SALE
     text = (_REPAID_BEFORE_RESTART if is_repaid else notice_style(notice, screen.operation).staff).format(
@@ -52,25 +55,21 @@ def notice_text(screen: Amber, currency: Currency) -> str:
     if notice is TapNotice.PART_CREDITED:
         return sentences(text, hand_back_text(order, currency))
     if notice in _ASK_FOR_PAYMENT:
-        return sentences(text, voucher_limit_text(order), cash_text(screen.cash_minor, currency))
+        is_limited = order is not None and voucher.is_limited_to_goods(order)
+        return sentences(text, voucher.GOODS_ONLY_TEXT if is_limited else "", in_cash)
     return sentences(text, screen.note) if notice is TapNotice.ASK_TERMINAL else text
 
 
-def _payment_notice_text(notice: PaymentNotice, screen: Amber, currency: Currency) -> str:
-    cash = HANDLERS[PaymentMethod.CASH]
-    is_cash = notice in {cash.refund_notice, cash.repayment_notice} and screen.cash_minor is not None
-    amount = currency.format((screen.cash_minor or 0) if is_cash else screen.amount_minor)
-    text = notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose)
-    return text if is_cash else sentences(text, cash_text(screen.cash_minor, currency))
+def notice_amount_minor(screen: Amber) -> int:
+    """Return the amount that a notice states: the rounded one if it asks for cash."""
+    return (
+        screen.cash_minor if screen.notice in _CASH_NOTICES and screen.cash_minor is not None else screen.amount_minor
+    )
 
 
 def cash_text(cash_minor: int | None, currency: Currency) -> str:
     """State the rounded amount of an order. Empty if rounding does not change it."""
     return "" if cash_minor is None else _("In cash, rounded: {amount}.").format(amount=currency.format(cash_minor))
-
-
-def voucher_limit_text(order: CheckoutOrder | None) -> str:
-    return voucher.GOODS_ONLY_TEXT if order is not None and voucher.is_limited_to_goods(order) else ""
 
 
 def refund_instruction(order: CheckoutOrder, currency: Currency) -> str:

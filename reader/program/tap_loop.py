@@ -132,9 +132,7 @@ class TapLoop:
     async def _handle_command(self, command: Command) -> None:
         match command:
             case NewOrder():
-                self._handled_uid = None if command.card else self._paid_uid
-                self._prompt_due = self._handled_uid is not None
-                await self._dispatch(events.Arm(self._new_order(command)))
+                await self._arm(self._new_order(command))
             case Barrier(reached=reached):
                 reached.set()
             case BankCardResult(result=result, request=request):
@@ -144,14 +142,19 @@ class TapLoop:
                 self._handled_uid = self._paid_uid
                 await self._dispatch(command)
             case RefundOrder(order=order):
-                self._handled_uid = None
-                await self._dispatch(events.Arm(next_basket(order)))
+                await self._arm(next_basket(order))
             case VoidLastSale(cashier=cashier):
                 self._handled_uid = None
                 tap_id = self._runtime.random_bytes(TAP_ID_BYTES)
                 await self._dispatch(events.VoidLast(tap_id, cashier, self._runtime.unix_ms()))
             case _:
                 await self._dispatch(command)
+
+    async def _arm(self, basket: Basket) -> None:
+        """Arm an order. The wristband that paid the previous one must leave first, unless the order is bound to one."""
+        self._handled_uid = None if basket.card else self._paid_uid
+        self._prompt_due = self._handled_uid is not None and basket.refund_method is None
+        await self._dispatch(events.Arm(basket))
 
     def _new_order(self, command: NewOrder) -> Basket:
         order = new_basket(

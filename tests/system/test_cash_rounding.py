@@ -88,7 +88,8 @@ def test_page_offers_rounded_cash_and_a_card_for_top_ups(
     staff.reads("In cash, rounded: CHF 2.95.")
     staff.choose("Cash")
     staff.choose("2.95")
-    staff.reads("Rounded from CHF 2.97.")
+    staff.sees("green", "PAID")
+    assert staff.text(".staff .sum") == "2.95"
     staff.touch("More", "Top up")
     staff.type("20")
     staff.touch("OK")
