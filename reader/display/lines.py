@@ -30,7 +30,9 @@ _WITHOUT_ANTENNA: Final[Mapping[events.AnyNotice, str]] = {
     TapNotice.STILL_ARMED: "{order} still waits: take the payment, and type 'cash' or 'card', or cancel.",
 }
 _GIVE_BACK_WITHOUT_ANTENNA: Final = "{order}: give it to the guest, and type 'cash' or 'card', or cancel."
-_ROUNDED_NOTICES: Final = frozenset({TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.PAID_BEFORE_RESTART})
+_ROUNDED_NOTICES: Final = frozenset(
+    {TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.VOID_ARMED, TapNotice.PAID_BEFORE_RESTART}
+)
 """The tap notices after which cash may change hands."""
 
 

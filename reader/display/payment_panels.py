@@ -157,5 +157,5 @@ def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> 
     else:
         title = _("CARD CHARGED?")
         question = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
-    staff = sentences(question, "" if phase.tap_confirms_since_us is None else TAP_CONFIRMS)
-    return Panel(Light.AMBER, title, amount, _("One moment, please."), staff, (Choice.CHARGED, Choice.NOT_CHARGED))
+    asking = sentences(question, "" if phase.tap_confirms_since_us is None else TAP_CONFIRMS)
+    return Panel(Light.AMBER, title, amount, _("One moment, please."), asking, (Choice.CHARGED, Choice.NOT_CHARGED))
