@@ -139,6 +139,9 @@ class MemoryRows:
                 found.append((fact.log, fact.operation, fact.amount_minor))
         return found
 
+    def irregular_cards(self) -> list[bytes]:
+        return [card for card, ((_, _, seen), _, _) in self._postings.items() if seen is None]
+
     def cards_in_conflict(self, limit: int) -> list[bytes]:
         return sorted(card for card, (_, _, is_in_conflict) in self._postings.items() if is_in_conflict)[:limit]
 

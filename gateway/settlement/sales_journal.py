@@ -26,7 +26,7 @@ from mesh.entries.table import validation_error
 from mesh.entries.till import ClosingTotals
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.views.register.day import BusinessDay, days_of_shifts
-from mesh.views.sales.journal import JournalRecord, post_shifts
+from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
 from mesh.views.sales.log_order import money_logs
 
 _POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT})
@@ -40,6 +40,7 @@ class RegisterShift(NamedTuple):
     signed: ClosingTotals | None
     """The totals of the Z report; None while the shift is open."""
     records: Sequence[JournalRecord]
+    """The open shift also has those of :meth:`Journal.unposted`, for all shifts."""
 
 
 class SalesJournalReader:
@@ -57,10 +58,11 @@ class SalesJournalReader:
                 registers[log.certificate.name, log.certificate.serial].append(log)
         for (name, serial), logs in sorted(registers.items()):
             pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
-            entries = chain.from_iterable(pages)
-            for day, signed, records in days_of_shifts(post_shifts(entries, name, serial, deduplicate=True)):
-                if records:
-                    yield RegisterShift(logs[0].certificate, day, signed, records)
+            journal = Journal(name, serial, deduplicate=True)
+            for day, signed, records in days_of_shifts(post_shifts(chain.from_iterable(pages), journal)):
+                corrections = journal.unposted() if signed is None else []
+                if records or corrections:
+                    yield RegisterShift(logs[0].certificate, day, signed, [*records, *corrections])
 
     def _unposted_taps(self) -> defaultdict[int, set[bytes]]:
         """Return the id prefixes of the aborted, repeated and unfounded taps, by log number."""

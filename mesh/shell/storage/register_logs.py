@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields, Genesis
@@ -25,9 +26,11 @@ from mesh.views.lists.staff import cashier_names
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.day import BusinessDay, days_of_shifts
 from mesh.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
-from mesh.views.sales.journal import fields_of, post_shifts
+from mesh.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.views.sales.log_order import money_logs
 from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
+
+_SEARCHED_ENTRIES_MAX: Final = 20_000
 
 
 class UnknownRegister(LocalError):
@@ -91,7 +94,7 @@ def read_journals(directory: Path, name: str | None, hour_of: Callable[[int], st
     own = inspector.own_certificate()
     readable = [_ReadableLog(log, log.genesis) for log in inspector.logs(measure=False) if log.genesis is not None]
     registers = _select_registers(readable, own, name, directory)
-    evidence = inspector.trust_evidence([log.inspected for log in readable])
+    evidence = inspector.trust_evidence([log.inspected for log in readable if not _is_bulk_acknowledgements(log)])
     views = _fold_manager_logs(inspector, readable, evidence)
     document = views.venue.document()
     if document is None and inspector.problems:
@@ -109,6 +112,15 @@ def read_journals(directory: Path, name: str | None, hour_of: Callable[[int], st
         journals.append(RegisterJournal(register, days, entries.missing, entries.invalid))
     problems = tuple(dict.fromkeys(inspector.problems))
     return RegisterJournals(tuple(journals), document.currency, cashier_names(views.staff.known()), problems)
+
+
+def _is_bulk_acknowledgements(log: _ReadableLog) -> bool:
+    """Return True for a gateway's log with one acknowledgement for each sale, which takes seconds to search.
+
+    A report needs nothing from it: own.db lists every known revocation, and both branches of a fork are replicated.
+    """
+    is_gateway = Role.GATEWAY in log.genesis.certificate.roles
+    return is_gateway and log.genesis.lane is Lane.CONTROL and log.inspected.entries > _SEARCHED_ENTRIES_MAX
 
 
 def _select_registers(
@@ -146,7 +158,7 @@ def _fold_manager_logs(inspector: StoreInspector, logs: Sequence[_ReadableLog], 
 def _reported_days(
     register: DeviceCertificate, entries: Iterable[Fields], name_of: ProductNameLookup, hour_of: Callable[[int], str]
 ) -> Iterator[ReportedDay]:
-    shifts = post_shifts(entries, register.name, register.serial, deduplicate=True)
+    shifts = post_shifts(entries, Journal(register.name, register.serial, deduplicate=True))
     for day, signed, records in days_of_shifts(shifts):
         if records:
             hours = group_by_hour(records, hour_of)

@@ -1,7 +1,7 @@
 """The sales journal: a register's signed entries as balanced postings, tagged with shift, cashier and time.
 
-A wristband payment is signed twice, as a TAP and as a tender of a SALE. The receipt posts it. Taps and tenders that
-have no counterpart when their shift ends are posted then, and reversed if a later shift has the counterpart.
+A wristband payment is signed twice, as a TAP and as a tender of a SALE. The receipt posts it. A tap that has no receipt
+when its shift ends is posted then, and reversed if a later shift has the receipt or an abort.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class JournalRecord(NamedTuple):
 
 
 _Unmatched = tuple[SalesAccount, int, int, int, int]
-"""A wristband payment that lacks its tap or its receipt: (account, amount, quantity, cashier, time)."""
+"""A tap without a receipt: (account, amount, quantity, cashier, time)."""
 
 
 class Journal:
@@ -79,6 +79,9 @@ class Journal:
         self._unmatched: dict[bytes, _Unmatched] = {}
         """By tap id, until :meth:`flush` posts them."""
         self._flushed: dict[bytes, _Unmatched] = {}
+        self._reversals: list[_Unmatched] = []
+        self._unposted: dict[bytes, tuple[int, Shift, int, int]] = {}
+        """By tap id: the amount by which tenders exceed the tap, and the shift, cashier and time of the last one."""
 
     def post(self, entry: Fields) -> tuple[JournalRecord, ...]:
         """Return the records that the next entry adds. A count also flushes the journal, and is the last record."""
@@ -96,19 +99,28 @@ class Journal:
         if kind == Kind.SUPPLEMENT:
             self._supplement = log_id, seq + 1, decode_supplement(body)
         elif kind == Kind.ABORT:
-            self._abort(decode_abort(body).tap_id, time_ms)
+            self._aborted.add(tap_id := decode_abort(body).tap_id)
+            self._withdraw_tap(tap_id, time_ms)
         return ()
 
     def flush(self) -> tuple[JournalRecord, ...]:
-        """Return the records of the taps that have no receipt so far, and of the tenders that have no tap."""
-        records = []
-        for account, amount_minor, quantity, cashier, time_ms in self._unmatched.values():
-            if amount_minor or quantity:
-                postings = transfer(PaymentMethod.WRISTBAND, amount_minor, account, quantity)
-                records.append(JournalRecord(self._shift, cashier, time_ms, postings))
+        """Return the records of the taps that have no receipt so far."""
+        records = tuple(
+            JournalRecord(self._shift, cashier, time_ms, transfer(PaymentMethod.WRISTBAND, amount, account, quantity))
+            for account, amount, quantity, cashier, time_ms in (*self._reversals, *self._unmatched.values())
+        )
         self._flushed |= self._unmatched
         self._unmatched.clear()
-        return tuple(records)
+        self._reversals.clear()
+        return records
+
+    def unposted(self) -> list[JournalRecord]:
+        """Return the records that cancel tenders without a tap. Call this last: a later refund may cancel them too."""
+        return [
+            JournalRecord(shift, cashier, time_ms, transfer(PaymentMethod.WRISTBAND, -excess, SalesAccount.UNPOSTED))
+            for tap_id, (excess, shift, cashier, time_ms) in self._unposted.items()
+            if excess and tap_id not in self._aborted
+        ]
 
     def _is_duplicate(self, key: bytes) -> bool:
         if self._seen is None:
@@ -125,7 +137,8 @@ class Journal:
         cashier = (self._signed_in or 0) if supplement is None else supplement.cashier
         if operation in _PAYMENT_OPERATIONS:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]
-            self._add_unmatched(tap_id, (account, sign * amount_minor, quantity, cashier, time_ms))
+            earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
+            self._unmatched[tap_id] = account, earlier_minor + sign * amount_minor, quantity, cashier, time_ms
             return ()
         if operation in CASH_IN_OPERATIONS:
             method = PaymentMethod.CASH if supplement is None else supplement.method
@@ -149,8 +162,9 @@ class Journal:
         payments: tuple[tuple[int, int], ...] = ()
         for method, amount_minor, reference in tenders:
             payments += ((method, amount_minor),)
-            if method == _WRISTBAND:
-                self._match_tender(reference, amount_minor, cashier, time_ms)
+            if method == _WRISTBAND and (excess_minor := amount_minor - self._withdraw_tap(reference, time_ms)):
+                earlier_minor = self._unposted.get(reference, (0,))[0]
+                self._unposted[reference] = earlier_minor + excess_minor, self._shift, cashier, time_ms
         postings, total_minor = _cached_postings(catalogue, lines, payments, about != b"")
         if supplement is not None:
             postings += rounding_postings(supplement.rounding_minor)
@@ -172,30 +186,15 @@ class Journal:
         self._shift = self._shift._replace(z=till.closing.z + 1)
         return records
 
-    def _match_tender(self, tap_id: bytes, amount_minor: int, cashier: int, time_ms: int) -> None:
-        """Offset a tender against its tap. The refund of an aborted tap has no tap of its own."""
-        if (tap := self._unmatched.get(tap_id)) is not None and tap[1] == amount_minor:
-            del self._unmatched[tap_id]
-        elif tap_id not in self._aborted and not self._reverse_flushed(tap_id, time_ms, amount_minor):
-            self._add_unmatched(tap_id, (SalesAccount.UNPOSTED, -amount_minor, 0, cashier, time_ms))
-
-    def _abort(self, tap_id: bytes, time_ms: int) -> None:
-        self._aborted.add(tap_id)
-        if self._unmatched.pop(tap_id, None) is None:
-            self._reverse_flushed(tap_id, time_ms)
-
-    def _reverse_flushed(self, tap_id: bytes, time_ms: int, amount_minor: int | None = None) -> bool:
-        """Reverse the posting of a tap without a receipt. Return False if there is none for `amount_minor`."""
-        if tap_id not in self._flushed or amount_minor not in {None, self._flushed[tap_id][1]}:
-            return False
-        account, flushed_minor, quantity, cashier, _ = self._flushed.pop(tap_id)
-        self._add_unmatched(tap_id, (account, -flushed_minor, -quantity, cashier, time_ms))
-        return True
-
-    def _add_unmatched(self, tap_id: bytes, payment: _Unmatched) -> None:
-        if (earlier := self._unmatched.get(tap_id)) is not None:
-            payment = (payment[0], earlier[1] + payment[1], *payment[2:])
-        self._unmatched[tap_id] = payment
+    def _withdraw_tap(self, tap_id: bytes, time_ms: int) -> int:
+        """Stop treating a tap as one without a receipt, and return its signed amount; 0 if there is no such tap."""
+        if (tap := self._unmatched.pop(tap_id, None)) is not None:
+            return tap[1]
+        if (tap := self._flushed.pop(tap_id, None)) is None:
+            return 0
+        account, amount_minor, quantity, cashier, _ = tap
+        self._reversals.append((account, -amount_minor, -quantity, cashier, time_ms))
+        return amount_minor
 
 
 @lru_cache(maxsize=8192)
@@ -208,14 +207,9 @@ def _cached_postings(
     return receipt_postings(catalogue, parsed, paid, is_refund=is_refund), sum(amount for _, amount in paid)
 
 
-def post_shifts(
-    entries: Iterable[Fields], bar: str = "", register: int = 0, *, deduplicate: bool = False
-) -> Iterator[list[JournalRecord]]:
-    """Yield the records of each shift of a register. Each but the last ends with its count; the last may be empty.
-
-    See :class:`Journal` for the arguments.
-    """
-    journal, records = Journal(bar, register, deduplicate=deduplicate), list[JournalRecord]()
+def post_shifts(entries: Iterable[Fields], journal: Journal | None = None) -> Iterator[list[JournalRecord]]:
+    """Yield the records of each shift of a register. Each but the last ends with its count; the last may be empty."""
+    journal, records = journal or Journal(), list[JournalRecord]()
     for entry in entries:
         if posted := journal.post(entry):
             records += posted

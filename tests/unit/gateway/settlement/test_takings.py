@@ -102,6 +102,20 @@ def test_shift_that_differs_from_its_z_report_is_flagged(office):
     assert any("which expected EUR 9.00" in text for text in format_ledger(office.ledger, 0))
 
 
+def test_refund_in_the_ledger_belongs_to_its_own_hour(office):
+    bar = office.bar
+    office.band.issue(bar.log, 900)
+    tap = office.band.sell(bar.log, 800)
+    sale = bar.sell([line(800)], by_tap(tap))
+    bar.count(900)
+    bar.log.time_ms += 3_600_000
+    bar.log.abort(tap.tap_id, tap.written)
+    bar.sell([line(-800)], by_tap(tap, -1), refunds=sale)
+    office.settle()
+    hours = office.ledger.takings(lambda time_ms: time_ms // 3_600_000).by_hour()
+    assert [(takings.sold_minor, takings.refunded_minor) for _, takings in hours] == [(800, 0), (0, 800)]
+
+
 @pytest.mark.parametrize("is_current", [True, False])
 def test_amount_owed_equals_the_ledger_whatever_the_register_signed(office, monkeypatch, is_current):
     monkeypatch.setattr(sales_journal, "_PAGE_ENTRIES", 3)

@@ -17,7 +17,7 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.register.day import BusinessDay, CashierTotal, add_entry, business_days
 from mesh.views.register.sales import split_by_method
 from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
-from mesh.views.sales.journal import Shift, fields_of, post_shifts
+from mesh.views.sales.journal import Journal, Shift, fields_of, post_shifts
 from tests.factory import Venue, Wristband
 from tests.register_log import RegisterLog, by_tap, cash, line
 
@@ -37,8 +37,9 @@ def band():
 
 def balances(bar, **options):
     """Return the nonzero balances of each shift, after checking that every record balances."""
-    shifts = []
-    for records in post_shifts(map(fields_of, bar.entries), **options):
+    journal, shifts = Journal(**options), []
+    *closed, last = post_shifts(map(fields_of, bar.entries), journal)
+    for records in (*closed, last + journal.unposted()):
         totals = Counter()
         for record in records:
             assert sum(posting.amount_minor for posting in record.postings) == 0
@@ -95,7 +96,7 @@ def test_records_are_tagged_with_the_shift_and_the_cashier(bar, band):
     band.top_up(bar.log, 500)
     bar.count(500)
     bar.sell([line(100)], cash(100), cashier=2)
-    first, second = post_shifts(map(fields_of, bar.entries), "Bar", 7)
+    first, second = post_shifts(map(fields_of, bar.entries), Journal("Bar", 7))
     assert [(record.shift, record.cashier) for record in (first[0], second[0])] == [
         (Shift("Bar", 7, 1), 1),
         (Shift("Bar", 7, 2), 2),
