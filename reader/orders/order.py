@@ -96,7 +96,10 @@ class CheckoutOrder:
 
     @property
     def cash_due_minor(self) -> int:
-        return round_cash(self.due_minor, self.cash_increment)
+        """The amount due in cash. All of an order's cash is rounded as one sum."""
+        cash = [payment for payment in self.payments if payment.kind is PaymentMethod.CASH]
+        exact_minor = self.due_minor + sum(payment.amount_minor for payment in cash)
+        return round_cash(exact_minor, self.cash_increment) - sum(payment.rounded_minor for payment in cash)
 
     @property
     def required_method(self) -> PaymentMethod | None:

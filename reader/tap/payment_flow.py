@@ -81,6 +81,7 @@ def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
     if basket.order is None or basket.order.top_up is not None:
         return _pay_top_up(state, basket, request, context)
     order, handler = basket.order, HANDLERS[request.method]
+    basket = next_basket(order)  # Notices state the amount due, even if `part` has limited the armed tap.
     if removal := spent_vouchers.remove_spent_vouchers(state, order, context):
         return removal
     if order.required_method is None:

@@ -15,7 +15,7 @@ from reader.payments import cash
 from reader.payments.handler import Pay
 from reader.tap import events
 from tests.counter import EUR, Counter, greens, notices
-from tests.unit.reader.payments.test_refunds import shown, told
+from tests.unit.reader.payments.test_refunds import refund_lines, shown, told
 from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
 from tests.unit.tap_scenarios import balance, scenario
 
@@ -122,3 +122,14 @@ def test_top_up_and_payout_round_the_cash_but_not_the_balance(world, bar):
     [green] = greens(bar.hold(chip))
     assert shown(green).amount == "EUR 21.05" and roundings(bar) == [-2, -2]
     assert bar.transactions == [[Kind.SUPPLEMENT, Kind.TAP], [Kind.TAP], [Kind.SUPPLEMENT, Kind.TAP]]
+
+
+@scenario
+def test_refund_with_an_uncovered_rest_is_rounded_as_one_sum(world, bar):
+    world.round_cash_to(5)
+    order(bar, 306, -283)
+    bar.happens(Pay(CASH))
+    refund_lines(bar, bar.sales[0].order.lines[0])
+    assert "In cash, rounded: EUR 2.80" in told(bar.happens(Pay(CASH)))
+    [paid] = settled(bar.happens(Pay(CASH)))
+    assert (fields(paid)[1]["cash_minor"], paid.change_minor, roundings(bar)) == (-305, 280, [2, 1])

@@ -166,7 +166,9 @@ def test_voucher_is_rejected_without_the_key(world):
 @scenario
 def test_vouchers_pay_for_goods_but_not_for_deposits_or_tips(world, bar):
     ring(bar, CUP, CUP)
-    assert notices(redeem(bar, FIVE)) == [voucher.GOODS_ONLY]
+    bar.happens(Pay(WRISTBAND, 50))
+    [refusal] = redeem(bar, FIVE)
+    assert notices([refusal]) == [voucher.GOODS_ONLY] and "EUR 4.00 still to pay" in format_line(refusal, EUR)
     assert "voucher number" not in steady_panel(bar.machine, EUR, ()).choices
     ring(bar, BEER, CUP, TIP)
     assert notices(redeem(bar, TEN)) == [voucher.WORTH_MORE_THAN_GOODS]
