@@ -107,8 +107,8 @@ class TapState:
 
     tap: Tap | None = None
     tendered: int | None = None
-    posted: tuple[str, int] = ("unitemised", 0)
-    """The account and amount with which earlier shifts reconciled the two."""
+    posted: tuple[int, str, int] = (0, "unitemised", 0)
+    """The cashier, account and amount with which an earlier shift reconciled the two."""
 
     def difference(self) -> tuple[str, int]:
         tap = self.tap
@@ -192,10 +192,10 @@ class Register:
         """At the end of a shift, post its taps without a receipt and its tenders without a tap."""
         for tap_id, tags in self._changed_taps.items():
             state = self._taps[tap_id]
-            account, amount = state.posted
-            self._transfer(tags, "wristband", account, -amount)
-            state.posted = state.difference()
-            self._transfer(tags, "wristband", *state.posted)
+            cashier, account, amount = state.posted
+            self._transfer(tags._replace(cashier=cashier), "wristband", account, -amount)
+            state.posted = tags.cashier, *state.difference()
+            self._transfer(tags, "wristband", *state.difference())
         self._changed_taps.clear()
 
     def _transfer(self, tags: Tags, method: str, credited: str, amount: int, debited: str = "") -> None:

@@ -258,6 +258,7 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
     for (account, device, _), amount in books.by_device.items():
         sold[str(device.serial)] -= amount if account == "venue_sales" else 0
     assert sold == Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
+    assert sold == Counter({str(device.serial): sales.report()["owed"] for device, sales in books.registers.items()})
     assert {
         (card.hex(), consumed.hex()): {(tap.entry.log.hex(), tap.entry.seq) for tap in taps}
         for (card, consumed), taps in books.double_spends.items()
