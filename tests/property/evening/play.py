@@ -1,0 +1,238 @@
+"""A random evening of guests, shift changes and edits of the staff list."""
+
+import random
+from collections import Counter
+from contextlib import ExitStack
+from functools import partial
+from itertools import pairwise
+
+import trio
+
+from mesh.core.kinds import Role
+from mesh.testing.shell.checkout import EmulatedWristband
+from mesh.testing.shell.determinism import run_deterministically
+from reader.chips.image import blank_image
+from tests.property.evening.station import Station
+from tests.property.evening.tally import Tally, parse_receipt, typed
+from tests.property.evening.venue import CASHIERS, CUP, PRODUCTS, Venue
+from tests.property.evening.visit import Visit
+
+WRISTBANDS = 4
+GOODS = [product for product in PRODUCTS if product.number < CUP]
+DEPOSITS = {product.number: product for product in PRODUCTS if product.number >= CUP}
+
+
+class Evening:
+    def __init__(self, seed, venue):
+        self.venue, self._rng = venue, random.Random(seed)
+        self.seen = Counter()
+        """The screens and situations that occurred."""
+        self.stations = [Station(host, venue.clock, self._rng, self.seen) for host in venue.registers]
+        self.cancellations = []
+        """The tags of the orders that were not completed."""
+        self._cash_increment = (5, 1, 10)[seed % 3]
+        self._staff = []
+        self._wristbands = [EmulatedWristband(f"band {n}", blank_image(bytes([n + 1]) * 8)) for n in range(WRISTBANDS)]
+        self._balances = Counter()
+
+    @property
+    def tally(self):
+        return Tally(record for station in self.stations for record in station.tally.records)
+
+    async def play(self, steps):
+        weights = {
+            self.order: 30,
+            self.refund: 20,
+            self.top_up: 6,
+            self.pay_out: 2,
+            self.credit: 2,
+            self.change_shift: 5,
+            self.sign_in: 3,
+            self.edit_staff: 3,
+            Station.move_cash: 3,
+            Station.x_report: 2,
+        }
+        async with trio.open_nursery() as nursery:
+            await self.venue.open(nursery, cash_rounding_minor=self._cash_increment)
+            for wristband in self._wristbands:
+                await self.top_up(self.stations[0], wristband)
+            for step in self._rng.choices(list(weights), weights.values(), k=steps):
+                (station,) = self._rng.choices(self.stations, [4, 2, 2, 2])
+                self.venue.clock.next_slot()
+                if station.cashier not in self._staff:
+                    await self.sign_in(station)
+                await step(station)
+            for station in self.stations:
+                await station.x_report()
+            await self.venue.close()
+            nursery.cancel_scope.cancel()
+
+    # -- Staff ---------------------------------------------------------------------------------------------------------
+
+    async def sign_in(self, station):
+        if self._staff:
+            await station.sign_in(self._rng.choice(self._staff))
+
+    async def edit_staff(self, station):
+        self._staff = sorted(self._rng.sample(CASHIERS, 3))
+        await self.venue.publish_staff(self._staff)
+        self.seen["former cashier"] += bool(self.tally.by("cashier").keys() - {*self._staff, "nobody"})
+
+    async def change_shift(self, station):
+        await station.count()
+        if self._rng.random() < 0.6:
+            await self._rng.choice([self.top_up, self.top_up, self.pay_out])(station)
+
+    # -- Orders and refunds --------------------------------------------------------------------------------------------
+
+    async def order(self, station):
+        if self._rng.random() < 0.9:
+            await station.open_drawer()
+        command, total = random_order(self._rng)
+        guests = self._rng.sample(self._wristbands, self._rng.randint(1, 2))
+        if receipt := await self._serve(station, command, guests):
+            assert (receipt.total, receipt.refunds) == (total, None), command
+            station.guests[receipt.number] = guests
+            self.seen["positive total" if total > 0 else "negative total" if total else "zero total"] += 1
+
+    async def refund(self, station):
+        """Refund the last sale, a whole receipt, a line or one of its units. Often another cashier does it."""
+        rng = self._rng
+        if not station.guests:
+            await self.order(station)
+            return
+        await station.open_drawer()
+        if rng.random() < 0.3:
+            await self.sign_in(station)
+        records = [record for record in station.tally.records if record.receipt]
+        recent = list(station.guests)[-4:]
+        methods_used = [sum(map(bool, records[number - 1].moved.values())) for number in recent]
+        (number,) = rng.choices(recent, [1 + methods**3 for methods in methods_used])
+        sale, *refunds = (record for record in records if number in {record.receipt.number, record.receipt.refunds})
+        line = rng.choice(sale.receipt.lines)
+        name = (line.product or "amount") + " back" * (line.account == "deposits_returned")
+        selection = rng.choice(["", name, f"1 {name}", f"1 {name}"])
+        is_void = number == len(station.tally.receipts) and rng.random() < 0.5
+        command = "void" if is_void else f"back {number} {selection}"
+        if receipt := await self._serve(station, command, station.guests[number]):
+            assert receipt.refunds == number
+            earlier = [refund.receipt for refund in refunds]
+            check_refunds(sale.receipt, [*earlier, receipt], is_whole=is_void or not selection)
+            self.seen["void" if is_void else "partial refund" if selection else "whole refund"] += 1
+            self.seen["repeated refund"] += bool(refunds)
+            self.seen["refund that the guest pays"] += receipt.total > 0
+            self.seen["refund by another cashier"] += sale.tags.cashier != station.tags().cashier
+            self.seen["refund in a later shift"] += sale.tags.shift != station.shift.z
+
+    async def _serve(self, station, command, guests):
+        """Serve an order or a refund, check its receipt against the money that moved, and return the receipt."""
+        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        moved, charged = visit.moved, await self._charged(station, visit)
+        moved["wristband"] += 0 if visit.cancelled_in_ledger else charged
+        (screen,) = await station.host.type("receipt")
+        assert screen.fields.get("receipt", 0) == len(station.tally.receipts) + visit.completed
+        if not visit.completed:
+            assert not any(moved.values()), f"{moved} moved for an order without a receipt"
+            self.cancellations.append(station.tags())
+            return None
+        receipt = parse_receipt(screen.text)
+        assert moved == Counter({**receipt.payments, "cash": receipt.payments["cash"] + receipt.rounding})
+        assert receipt.hour == station.tags().hour
+        self._check_rounding(moved["cash"], receipt.rounding)
+        station.record(moved, receipt=receipt, rounding=receipt.rounding)
+        methods = [method for method, amount in receipt.payments.items() if amount]
+        self.seen.update(f"{method} {'in' if receipt.total > 0 else 'out'}" for method in methods)
+        self.seen.update(f"{first} then {second}" for first, second in pairwise(methods) if not receipt.refunds)
+        return receipt
+
+    # -- Tills ---------------------------------------------------------------------------------------------------------
+
+    async def top_up(self, station, wristband=None):
+        amount = self._rng.choice([5000, 10_000, self._rng.randint(1000, 9000)])
+        await self._serve_at_till(station, f"topup {typed(amount)}", "top_ups", wristband)
+
+    async def pay_out(self, station):
+        await self._serve_at_till(station, "payout", "payouts")
+
+    async def credit(self, station):
+        await self._serve_at_till(station, f"refund {typed(self._rng.randint(1, 900))}", "credits")
+
+    async def _serve_at_till(self, station, command, account, wristband=None):
+        if Role.TILL not in station.host.roles:
+            return
+        guests = [wristband or self._rng.choice(self._wristbands)]
+        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        moved, loaded = visit.moved, -await self._charged(station, visit)
+        if not visit.completed:
+            assert not loaded and not any(moved.values()), moved
+        elif account == "credits":
+            assert command == f"refund {typed(loaded)}" and not any(moved.values())
+            station.record(Counter(wristband=-loaded), account)
+        else:
+            assert (moved["card"], moved["cash"]) == (loaded, 0) or not moved["card"]
+            self._check_rounding(moved["cash"], moved.total() - loaded)
+            station.record(moved, account, rounding=moved.total() - loaded)
+            is_between_shifts = station.shift.z > 1 and not station.is_open
+            self.seen["cash between a count and a float"] += is_between_shifts and moved["cash"] != 0
+        self.seen[f"{account} by card" if moved["card"] else account] += visit.completed
+
+    async def _charged(self, station, visit):
+        """Return the amount that the visit took off wristbands, according to a balance enquiry."""
+        before = self._balances.total()
+        for wristband in visit.wristbands_used:
+            *_, screen = await station.host.present(wristband)
+            self._balances[wristband.name] = screen.fields.get("balance_minor", 0)
+        return before - self._balances.total()
+
+    def _check_rounding(self, cash, rounding):
+        assert cash % self._cash_increment == 0 and 2 * abs(rounding) <= self._cash_increment, (cash, rounding)
+        self.seen["rounding"] += bool(rounding)
+
+
+def random_order(rng):
+    """Return a command, and its total according to the price list."""
+    if rng.random() < 0.1:
+        amount = rng.randint(1, 3000)
+        return f"sale {typed(amount)}", amount
+    if rng.random() < 0.08:
+        return rng.choice(["order water", "order gift, beer, cup back", "order 2 glass, 2 glass back"]), 0
+    (reason,) = rng.choices(["", "staff", "gift", "spilled"], [16, 2, 1, 1])
+    words, total = [reason, rng.choice(["", "", "away"])], 0
+    goods = rng.sample(GOODS, rng.choice([0, 1, 1, 1, 2, 2, 3]))
+    for product in goods:
+        quantity, staff_price = rng.randint(1, 3), product.staff_minor or product.price_minor
+        price = {"": product.price_minor, "staff": staff_price}.get(reason, 0)
+        words.append(f"{quantity} {product.name}")
+        total += quantity * (price + (DEPOSITS[product.deposit].price_minor if product.deposit else 0))
+    if not goods or rng.random() < 0.3:
+        deposit, quantity = rng.choice(list(DEPOSITS.values())), rng.randint(1, 7)
+        words.append(f"{quantity} {deposit.name} back")
+        total -= quantity * deposit.price_minor
+    if rng.random() < 0.2:
+        tip = rng.randint(1, 250)
+        words.append(f"tip {typed(tip)}")
+        total += tip
+    return f"order {', '.join(filter(None, words))}", total
+
+
+def check_refunds(sale, refunds, *, is_whole):
+    """Check that refunds never exceed a line, and that a line whose units are all refunded is back at zero."""
+    refunded = [line for refund in refunds for line in refund.lines]
+    for line in sale.lines:
+        key = "refunds" if line.account == "goods" else line.account, line.product
+        parts = [line, *(part for part in refunded if (part.account, part.product) == key)]
+        left = [sum(getattr(part, name) for part in parts) for name in ("quantity", "gross", "vat", "discount")]
+        assert 0 <= left[0] / line.quantity <= 1, parts
+        assert not any(left) or (left[0] and not is_whole), parts
+
+
+def play_evening(seed, directory, steps):
+    """Play an evening, leave the devices' stores in `directory`, and return it."""
+    with ExitStack() as resources:
+        evening = Evening(seed, Venue(seed, directory, resources))
+        try:
+            run_deterministically(partial(evening.play, steps), seed=seed)
+        except Exception as error:
+            error.add_note("\n".join(["The last screens:", *evening.venue.transcript[-40:]]))
+            raise
+        return evening

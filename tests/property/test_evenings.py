@@ -1,0 +1,72 @@
+"""On random evenings, the physical cash, the receipts and every report agree to the cent.
+
+Simulated staff type commands into the real register, and move money only as its screen says (`evening/visit.py`).
+Their tally of that money and of the printed receipts is the oracle (`evening/tally.py`). A failure shows the last
+screens, and a seed always plays the same evening.
+"""
+
+from collections import Counter
+
+import pytest
+
+from tests.property.evening import exports, office_reports, register_reports
+from tests.property.evening.outcome import Outcome
+from tests.property.evening.play import play_evening
+
+CHECKS = (
+    exports.check_independent_program,
+    register_reports.check_x_and_z_reports,
+    register_reports.check_report_json,
+    register_reports.check_report_csv,
+    office_reports.check_settlement_show,
+    office_reports.check_takings_by_bar_and_hour,
+    office_reports.check_takings_by_product_and_wristband,
+    office_reports.check_takings_by_cashier_and_vat_rate,
+    exports.check_fiscal_closings,
+    exports.check_backend,
+)
+FIRST_METHODS = ("wristband", "cash", "voucher")
+"""A card pays all that is left, so it comes last."""
+METHODS = (*FIRST_METHODS, "card")
+SITUATIONS = {
+    *("positive total", "zero total", "negative total", "change", "rounding"),
+    *(f"{method} {direction}" for method in METHODS for direction in ("in", "out")),
+    *(f"{first} then {second}" for first in FIRST_METHODS for second in METHODS if first != second),
+    *("void", "whole refund", "partial refund", "repeated refund", "refund that the guest pays"),
+    *("refund by another cashier", "refund in a later shift", "former cashier"),
+    *("top_ups", "top_ups by card", "payouts", "credits", "cash between a count and a float"),
+    *("put in", "take out", "exact drawer", "short drawer", "count during an order"),
+    "power cut during a register command",
+    # Screens:
+    *("cancelled", "void_armed", "part_credited", "credited", "card_not_charged", "voucher_worth_more"),
+    *("hold_again", "restart", "unfinished_at_start", "paid_before_restart", "sold_before_restart"),
+}
+
+
+def check_evening(seed, directory, steps):
+    """Play an evening, compare every report with its tally, and return the situations that occurred."""
+    evening = play_evening(seed, directory / str(seed), steps)
+    outcome = Outcome(evening)
+    for check in CHECKS:
+        check(outcome)
+    return evening.seen
+
+
+@pytest.mark.proves("S3.12")
+@pytest.mark.parametrize("seed", [0, 1], ids=["with cash rounding", "without"])
+def test_cash_receipts_and_reports_agree(tmp_path, seed):
+    seen = check_evening(seed, tmp_path, steps=50)
+    assert len(SITUATIONS & {*+seen}) > len(SITUATIONS) / 2
+
+
+@pytest.mark.full
+@pytest.mark.long
+def test_they_agree_in_every_situation(tmp_path):
+    seen = sum((check_evening(seed, tmp_path, steps=90) for seed in range(2, 8)), Counter())
+    assert not SITUATIONS - seen.keys()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(8, 200))
+def test_they_agree_on_many_evenings(tmp_path, seed):
+    check_evening(seed, tmp_path, steps=120)
