@@ -8,7 +8,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind
 from mesh.entries.sale import decode_sale
 from tests.property.evening.outcome import hour_of
-from tests.property.evening.tally import Tally, add_up, cents, flatten, line_totals
+from tests.property.evening.tally import Tally, add_up, cents, flatten, line_totals, local_hour
 from tests.property.evening.venue import CASHIERS, OPENING_MS
 from tests.sale_events import backend_events
 
@@ -22,16 +22,21 @@ BACKEND_ACCOUNTS = {
 
 
 def check_independent_program(outcome):
-    reports = {device.serial: register.report() for device, register in outcome.audit.registers.items()}
+    registers = {device.serial: register for device, register in outcome.audit.registers.items()}
     for station in outcome.stations:
-        tally, report = station.tally, reports.get(station.host.serial)
-        if report is None:
+        tally, register = station.tally, registers.get(station.host.serial)
+        if register is None:
             assert not tally.records and not station.is_open and station.shift.z == 1
             continue
+        report = register.report()
         assert (report["owed"], report["accounts"]) == (tally.owed, tally.accounts)
-        for tag, name_of in (("shift", int), ("cashier", ("nobody", *CASHIERS).__getitem__), ("hour", hour_of)):
-            found = add_up(((name_of(group), account), n) for (group, account), n in flatten(report[f"{tag}s"]).items())
-            assert found == flatten({group: part.accounts for group, part in tally.by(tag).items()})
+        groupings = {
+            "shift": report["shifts"],
+            "cashier": {("nobody", *CASHIERS)[number]: accounts for number, accounts in report["cashiers"].items()},
+            "hour": register.accounts_by(lambda posting: local_hour(posting.tags.time_ms)),
+        }
+        for tag, found in groupings.items():
+            assert flatten(found) == flatten({group: part.accounts for group, part in tally.by(tag).items()})
         assert flatten(report["products"]) == tally.lines_by(lambda _, line: line.product)
         assert flatten(report["vat_rates"]) == tally.lines_by(lambda _, line: line.rate or "none")
         assert add_up((method, sums["gross"]) for method, sums in report["payment_methods"].items()) == tally.payments
