@@ -18,7 +18,7 @@ from gateway.settlement.rebuild import has_current_postings
 from gateway.settlement.rows import LedgerRows
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
-from mesh.core.codec import decode_validated
+from mesh.core.codec import decode_all_validated
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.fields import KIND
@@ -84,12 +84,11 @@ class SalesJournalReader:
         excluded = unposted | {entry_id[:HASH_PREFIX_BYTES] for entry_id in quarantined}
         validated = _VALIDATED_ON_ARRIVAL if self._is_current else frozenset()
         for page in self._pages(log):
+            kept = [data for entry_id, data in page if not (excluded and entry_id[:HASH_PREFIX_BYTES] in excluded)]
             yield [
                 fields
-                for entry_id, data in page
-                if not (excluded and entry_id[:HASH_PREFIX_BYTES] in excluded)
-                if (fields := decode_validated(data))[KIND] in validated
-                or (fields[KIND] in _POSTED_KINDS and self._is_valid(log, data))
+                for fields, data in zip(decode_all_validated(kept), kept, strict=True)
+                if fields[KIND] in validated or (fields[KIND] in _POSTED_KINDS and self._is_valid(log, data))
             ]
 
     def _pages(self, log: LedgerLog) -> Iterator[Iterable[tuple[bytes, bytes]]]:

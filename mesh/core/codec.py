@@ -9,7 +9,7 @@ and 29) would let a few hundred bytes stand for more than any memory holds, and 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NoReturn, TypeAlias, cast
 
 import cbor2
@@ -81,6 +81,14 @@ def decode_validated(data: bytes) -> Any:
     """Decode the first value of data that has passed validation before. Arrays come back as tuples."""
     try:
         return cbor2.loads(data, immutable=True)
+    except cbor2.CBORDecodeError as error:
+        raise NotCanonical(f"not CBOR that is allowed here: {error}") from error
+
+
+def decode_all_validated(items: Iterable[bytes]) -> list[Any]:
+    """Like :func:`decode_validated` for each item, but faster, and arrays come back as lists."""
+    try:
+        return list(map(cbor2.loads, items))
     except cbor2.CBORDecodeError as error:
         raise NotCanonical(f"not CBOR that is allowed here: {error}") from error
 

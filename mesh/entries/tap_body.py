@@ -78,6 +78,16 @@ def decode_tap(body: bytes) -> TapBody:
     return TapBody(tap_id, Operation(operation), amount, witness, written, document, about_field(values))
 
 
+def peek_tap(body: bytes) -> tuple[bytes, int, int]:
+    """Return the tap id, operation and amount of a valid TAP body. Its encoding is deterministic, so they are sliced.
+
+    >>> peek_tap(TapBody(b"i" * 16, Operation.SALE, 650, b"", b"w", bytes(32)).encode())
+    (b'iiiiiiiiiiiiiiii', 2, 650)
+    """
+    head = body[19]
+    return body[2:18], body[18], head if head < 24 else int.from_bytes(body[20 : 20 + (1 << head - 24)])
+
+
 def about_field(values: TapValues) -> bytes:
     """Return the `about` field of a void or a reissue; otherwise empty bytes."""
     return b"".join(cast("tuple[bytes, ...]", values)[6:])

@@ -18,9 +18,8 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine
 from mesh.entries.supplement import Supplement, decode_supplement
-from mesh.entries.tap_body import decode_abort
+from mesh.entries.tap_body import decode_abort, peek_tap
 from mesh.entries.till import TillAction, TillBody, decode_till
-from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.sales.postings import Postings, SalesAccount, receipt_postings, rounding_postings, transfer
 
 CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
@@ -131,9 +130,9 @@ class Journal:
         return False
 
     def _post_tap(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
-        tap_id, operation, amount_minor, _, written = decode_validated(body)[:5]
-        if self._is_duplicate(tap_id + written[:RECORD_BYTES]):
+        if self._is_duplicate(body):
             return ()
+        tap_id, operation, amount_minor = peek_tap(body)
         cashier = (self._signed_in or 0) if supplement is None else supplement.cashier
         if operation in _PAYMENT_OPERATIONS:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]

@@ -258,3 +258,9 @@ def test_supplement_round_trips_and_ignores_further_fields():
 def test_malformed_supplement_is_rejected(body):
     with pytest.raises(PeerError):
         decode_supplement(encode(body))
+
+
+@pytest.mark.parametrize("amount", [0, 23, 24, 255, 256, 65_535, 65_536, AMOUNT_MINOR_MAX])
+def test_top_up_is_posted_at_every_integer_width(bar, band, amount):
+    band.top_up(bar.log, amount)
+    assert bar.days()[0].drawer.top_ups_minor == amount
