@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, fields
-from itertools import chain
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from gateway.settlement.results import DeviceSales, amount_owed
@@ -20,7 +20,7 @@ from mesh.views.register.day import BusinessDay, CashierTotal
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
 from mesh.views.sales.journal import JournalRecord
 from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
-from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
+from mesh.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
@@ -179,15 +179,15 @@ def compute_takings(
     for register, day, signed, records in shifts:
         report.devices[register.serial] = register
         report.shifts.append(ShiftTotals(register, day, signed))
-        for start_ms, of_hour in group_by_hour([record for record in records if record.postings], hour_of).items():
+        for start_ms, of_hour in group_by_hour(filter(attrgetter("postings"), records), hour_of).items():
             _add_records(report.hours[register.serial, start_ms], of_hour)
-        all_postings.update(chain.from_iterable(record.postings for record in records))
+        all_postings.update(postings_of(records))
     for posting, times in all_postings.items():
         report.products.add(posting, times, name_of)
     return report
 
 
 def _add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:
-    takings.sales += sum(record.total_minor > 0 and not record.is_refund for record in records)
+    takings.sales += len([record for record in records if record.total_minor > 0 and not record.is_refund])
     for posting, times in tally(records).items():
         takings.add(posting, times)

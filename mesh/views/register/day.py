@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from mesh.core.chain import Fields
@@ -233,7 +234,7 @@ def _validated_fields(entry: Entry) -> Fields:
 
 def _add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTotals | None:
     closing = None
-    for till, group in groupby(records, lambda record: record.till):
+    for till, group in groupby(records, attrgetter("till")):
         batch = list(group)
         day.opened_ms = day.opened_ms or batch[0].time_ms
         if till is None:

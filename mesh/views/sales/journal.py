@@ -6,7 +6,7 @@ when its shift ends is posted then, and reversed if a later shift has the receip
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
@@ -73,7 +73,9 @@ class Journal:
         self._signed_in: int | None = None
         self._supplement: tuple[bytes, int, Supplement] | None = None
         """The latest supplement, after the log id and seq of the entry that it describes."""
-        self._seen: set[bytes] | None = set() if deduplicate else None
+        self._seen: set[bytes] = set()
+        """The bodies of taps and the nonces of sales."""
+        self._remember: Callable[[bytes], None] = self._seen.add if deduplicate else lambda key: None
         self._aborted: set[bytes] = set()
         self._unmatched: dict[bytes, _Unmatched] = {}
         """By tap id, until :meth:`flush` posts them."""
@@ -121,17 +123,10 @@ class Journal:
             if excess and tap_id not in self._aborted
         ]
 
-    def _is_duplicate(self, key: bytes) -> bool:
-        if self._seen is None:
-            return False
-        if key in self._seen:
-            return True
-        self._seen.add(key)
-        return False
-
     def _post_tap(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
-        if self._is_duplicate(body):
+        if body in self._seen:
             return ()
+        self._remember(body)
         tap_id, operation, amount_minor = peek_tap(body)
         cashier = (self._signed_in or 0) if supplement is None else supplement.cashier
         if operation in _PAYMENT_OPERATIONS:
@@ -139,21 +134,14 @@ class Journal:
             earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
             self._unmatched[tap_id] = account, earlier_minor + sign * amount_minor, quantity, cashier, time_ms
             return ()
-        if operation in CASH_IN_OPERATIONS:
-            method = PaymentMethod.CASH if supplement is None else supplement.method
-            postings = transfer(method, amount_minor, SalesAccount.TOP_UPS, 1)
-        elif operation == Operation.PAYOUT:
-            postings = transfer(PaymentMethod.CASH, -amount_minor, SalesAccount.PAYOUTS, 1)
-        else:
-            return ()
-        if supplement is not None:
-            postings += rounding_postings(supplement.rounding_minor)
-        return (JournalRecord(self._shift, cashier, time_ms, postings),)
+        postings = _cash_tap_postings(operation, amount_minor, supplement)
+        return (JournalRecord(self._shift, cashier, time_ms, postings),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         _, number, nonce, (catalogue, cashier, _, _, lines), tenders, about, _ = decode_validated(body)
-        if self._is_duplicate(nonce):
+        if nonce in self._seen:
             return ()
+        self._remember(nonce)
         if about and supplement is not None:
             cashier = supplement.cashier
         elif about and self._signed_in is not None:
@@ -194,6 +182,19 @@ class Journal:
         account, amount_minor, quantity, cashier, _ = tap
         self._reversals.append((account, -amount_minor, -quantity, cashier, time_ms))
         return amount_minor
+
+
+@lru_cache(maxsize=1024)
+def _cash_tap_postings(operation: int, amount_minor: int, supplement: Supplement | None) -> Postings:
+    """Return the postings of a top-up or payout, of which a few amounts make up most. A reissue has none."""
+    facts = supplement or Supplement(0)
+    if operation in CASH_IN_OPERATIONS:
+        postings = transfer(facts.method, amount_minor, SalesAccount.TOP_UPS, 1)
+    elif operation == Operation.PAYOUT:
+        postings = transfer(PaymentMethod.CASH, -amount_minor, SalesAccount.PAYOUTS, 1)
+    else:
+        return ()
+    return postings + rounding_postings(facts.rounding_minor)
 
 
 @lru_cache(maxsize=8192)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum, auto
-from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.entries.payment_methods import PaymentMethod
@@ -121,7 +120,6 @@ def _discount_postings(catalogue: bytes, lines: Sequence[OrderLine]) -> Iterator
             yield Posting(SalesAccount.WAIVED, -amount, PaymentMethod.GIVEN, *tags)
 
 
-@lru_cache(maxsize=1024)  # A few amounts make up most top-ups.
 def transfer(method: PaymentMethod, amount_minor: int, account: SalesAccount, quantity: int = 0) -> Postings:
     """Debit the method's account and credit `account`. The amount is negative if the register gives money out."""
     return Posting(PAYMENT_ACCOUNTS[method], amount_minor, method), Posting(account, -amount_minor, method, quantity)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, groupby
 from operator import attrgetter
@@ -50,8 +50,12 @@ class SalesTotal:
         self.add(posting.quantity * times, -posting.amount_minor * times, net_minor)
 
 
+def postings_of(records: Iterable[JournalRecord]) -> Iterator[Posting]:
+    return chain.from_iterable(map(attrgetter("postings"), records))
+
+
 def tally(records: Iterable[JournalRecord]) -> Counter[Posting]:
-    return Counter(chain.from_iterable(map(attrgetter("postings"), records)))
+    return Counter(postings_of(records))
 
 
 def group_by_hour(records: Iterable[JournalRecord], hour_of: Callable[[int], _Key]) -> dict[_Key, list[JournalRecord]]:
