@@ -9,18 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.chain import Fields
-from mesh.core.codec import decode_validated
 from mesh.core.entry import ENTRY_VERSION, Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, OrderLine
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import decode_abort, peek_tap
 from mesh.entries.till import TillAction, TillBody, decode_till
-from mesh.views.sales.postings import Postings, SalesAccount, receipt_postings, rounding_postings, transfer
+from mesh.views.sales.postings import Postings, SalesAccount, rounding_postings, transfer
+from mesh.views.sales.sale_reader import read_sale
 
 CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
 _PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
@@ -31,7 +30,7 @@ _PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
 """The account, sign and quantity with which a tap is posted if it has no receipt."""
 _CASH_MOVEMENT_SIGNS: Final = {TillAction.PUT_IN: 1, TillAction.TAKE_OUT: -1}
 # Plain integers, because looking up an enum member is slow and the journal does so for every entry of an event.
-_TAP, _SALE, _WRISTBAND = int(Kind.TAP), int(Kind.SALE), int(PaymentMethod.WRISTBAND)
+_TAP, _SALE = int(Kind.TAP), int(Kind.SALE)
 
 
 class Shift(NamedTuple):
@@ -138,24 +137,20 @@ class Journal:
         return (JournalRecord(self._shift, cashier, time_ms, postings),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
-        _, number, nonce, (catalogue, cashier, _, _, lines), tenders, about, _ = decode_validated(body)
+        number, nonce, cashier, is_refund, taps, postings, total_minor = read_sale(body)
         if nonce in self._seen:
             return ()
         self._remember(nonce)
-        if about and supplement is not None:
-            cashier = supplement.cashier
-        elif about and self._signed_in is not None:
-            cashier = self._signed_in  # Earlier releases copied the original sale's cashier.
-        payments: tuple[tuple[int, int], ...] = ()
-        for method, amount_minor, reference in tenders:
-            payments += ((method, amount_minor),)
-            if method == _WRISTBAND and (excess_minor := amount_minor - self._withdraw_tap(reference, time_ms)):
-                earlier_minor = self._unposted.get(reference, (0,))[0]
-                self._unposted[reference] = earlier_minor + excess_minor, self._shift, cashier, time_ms
-        postings, total_minor = _cached_postings(catalogue, lines, payments, about != b"")
         if supplement is not None:
+            cashier = supplement.cashier if is_refund else cashier
             postings += rounding_postings(supplement.rounding_minor)
-        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, about != b""),)
+        elif is_refund and self._signed_in is not None:
+            cashier = self._signed_in  # Earlier releases copied the original sale's cashier.
+        for tap_id, amount_minor in taps:
+            if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
+                earlier_minor = self._unposted.get(tap_id, (0,))[0]
+                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms
+        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, is_refund),)
 
     def _post_till(self, till: TillBody, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         self._signed_in = till.cashier
@@ -195,16 +190,6 @@ def _cash_tap_postings(operation: int, amount_minor: int, supplement: Supplement
     else:
         return ()
     return postings + rounding_postings(facts.rounding_minor)
-
-
-@lru_cache(maxsize=8192)
-def _cached_postings(
-    catalogue: bytes, lines: tuple[tuple[Any, ...], ...], payments: tuple[tuple[int, int], ...], is_refund: bool
-) -> tuple[Postings, int]:
-    """Return a receipt's postings and total from its decoded fields. The same few orders recur all night."""
-    parsed = [OrderLine(LineKind(kind), *fields) for kind, *fields in lines]
-    paid = [(PaymentMethod(method), amount_minor) for method, amount_minor in payments]
-    return receipt_postings(catalogue, parsed, paid, is_refund=is_refund), sum(amount for _, amount in paid)
 
 
 def post_shifts(entries: Iterable[Fields], journal: Journal | None = None) -> Iterator[list[JournalRecord]]:
