@@ -94,6 +94,18 @@ class LogReplay:
         if self._fork_points:
             raise BrokenStoredChain("a branch forks from an entry that is not stored")
 
+    def read(self, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+        """Yield the stored entries in a range of seqs, whether or not they are covered."""
+        log_id = self.log.log_id
+        for branch in self.log.branches:
+            segment = Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))
+            if segment.first_seq > segment.last_seq:
+                continue
+            for rows in _group_rows(self.store.stored_batches(log_id, segment)):
+                start = rows[0].first_seq
+                entries = split_batch(rows[-1].last_seq - start + 1, b"".join([row.blob for row in rows]))
+                yield validate_batch(log_id, entries[max(0, first_seq - start) : last_seq - start + 1])
+
     def pop_branches(self) -> list[Branch]:
         """Return the stored branches with the positions that :meth:`batches` has passed, and forget those."""
         return [replace(branch, tips=self._tips.pop(branch.number)[1:]) for branch in self.log.branches]

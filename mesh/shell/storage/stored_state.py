@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
 from mesh.device.coverage import Coverage
@@ -34,7 +34,9 @@ class StoredState:
     def __init__(
         self, certificate: DeviceCertificate, root: VenueRoot, stores: Mapping[str, BatchStore], tables: Tables
     ) -> None:
+        self.certificate = certificate
         self._node = Node(certificate, root, "")
+        self._replays: dict[bytes, LogReplay] = {}
         self.quotas = self._node.quotas
         self.own: dict[bytes, tuple[Lane, int]] = {}
         """The lane and head seq of each log of this device."""
@@ -63,9 +65,23 @@ class StoredState:
                 with suppress(PeerError):
                     self._read_log(stores[name], replay)
 
+    def held_seq(self, log_id: bytes) -> int:
+        """Return the last seq up to which the log is stored without a gap, or -1."""
+        branches = self._replays[log_id].log.branches if log_id in self._replays else ()
+        return max((branch.head.seq for branch in branches if branch.attached), default=-1)
+
+    def settled_seq(self, log_id: bytes) -> int:
+        """Return the last seq that the ledger has acknowledged, or -1."""
+        self.views.receipts.verify(log_id)
+        return self.views.receipts.safe_seq(log_id)
+
+    def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+        """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
+        return self._replays[log_id].read(first_seq, last_seq)
+
     def _open_log(self, replay: LogReplay, genesis: Genesis, *, is_own: bool) -> None:
         log = replay.log
-        self.geneses[log.log_id] = genesis
+        self.geneses[log.log_id], self._replays[log.log_id] = genesis, replay
         if is_own:
             self.own[log.log_id] = genesis.lane, log.branches[OWN_BRANCH].head.seq
         self.views.open_log(log.log_id, genesis)

@@ -1,0 +1,237 @@
+"""The night report as plain data. The field names are the keys of `tapmesh night --json` (docs/spec/night.md).
+
+Serial numbers are decimal strings, amounts are in minor units, and times are Unix milliseconds by the clock of the
+device that signed them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class DeviceState(StrEnum):
+    CLOSED = "closed"
+    ACTIVE = "active"
+    SILENT = "silent"
+    WRITTEN_OFF = "written_off"
+    REVOKED = "revoked"
+
+
+class Severity(StrEnum):
+    BLOCKING = "blocking"
+    """The night cannot be complete until this is fixed."""
+    WARNING = "warning"
+    """Someone has to look at this, but no entry is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    code: str
+    """A stable identifier for programs, such as "silent" or "drawer_difference"."""
+    severity: Severity
+    subject: str
+    """The name of a device, or the number of a wristband."""
+    text: str
+    remedy: str
+    amount_minor: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Contact:
+    """The last time that another device or a courier's phone reached a device."""
+
+    name: str
+    is_phone: bool
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Presence:
+    """The evidence that a device is running."""
+
+    is_active: bool = False
+    heard_ms: int | None = None
+    """The time of its last sign of life; None if there never was one."""
+    zone: str | None = None
+    reached_by: Contact | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceMoney:
+    """The money recorded by one selling device."""
+
+    held_minor: int = 0
+    """The amount in the entries that are stored here."""
+    unsettled_minor: int = 0
+    """The part of `held_minor` that the ledger has not acknowledged."""
+    missing_minor: int = 0
+    """A lower bound for the amount in entries that are not stored here."""
+
+
+@dataclass(frozen=True, slots=True)
+class SellingDevice:
+    name: str
+    serial: str
+    state: DeviceState
+    is_complete: bool
+    """True if the night no longer waits for this device."""
+    closed_ms: int | None
+    missing_entries: int
+    """The number of this night's entries that are known to exist, but are not stored here."""
+    unsettled_entries: int
+    has_later_sales: bool
+    """True if it has recorded money since its close. That belongs to the next night."""
+    presence: Presence
+    money: DeviceMoney
+    action: str | None
+    """The operator's next step; None if there is nothing to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gateway:
+    """A device that forwards entries to the ledger, or is enrolled to do so."""
+
+    name: str
+    serial: str
+    presence: Presence
+    uplink_up: bool | None
+    """Whether it reached its upstreams when it last reported; None if unknown."""
+    uplink_down_since_ms: int | None
+    unforwarded_entries: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A connection between two devices, by their serial numbers."""
+
+    first: str
+    second: str
+    lag_entries: int
+    """The number of entries that one end had and the other lacked."""
+    reported_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Courier:
+    """A staff phone or a courier device."""
+
+    name: str
+    zone: str | None
+    """The zone where it was last seen."""
+    seen_ms: int
+    carrying_from: tuple[str, ...]
+    """The names of the devices whose unsettled entries it carries."""
+
+
+@dataclass(frozen=True, slots=True)
+class MoneyPlaces:
+    """The event's money so far. The last four amounts are disjoint: each record counts where it has come furthest."""
+
+    on_wristbands_minor: int = 0
+    at_bars_minor: int = 0
+    on_phones_minor: int = 0
+    at_gateway_minor: int = 0
+    in_ledger_minor: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Drawer:
+    """One shift of a register's cash drawer. The last three fields are None until it is counted."""
+
+    device: str
+    serial: str
+    expected_minor: int
+    z: int | None
+    counted_minor: int | None
+    difference_minor: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """An amount that the venue bears, or that waits in suspense."""
+
+    account: str
+    """Either "loss" or "suspense"."""
+    reason: str
+    """A stable identifier for programs, such as "double_spend"."""
+    text: str
+    amount_minor: int
+    wristband: str | None
+    device: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class CaseTap:
+    device: str
+    time_ms: int
+    operation: str
+    amount_minor: int
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """A double spend, as `tapmesh cases list` shows it."""
+
+    id: str
+    wristband: str
+    at_risk_minor: int
+    resolution: str | None
+    """None while the case is open."""
+    taps: tuple[CaseTap, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TapLatency:
+    """The duration of whole taps at all readers."""
+
+    taps: int
+    p50_ms: float
+    p90_ms: float
+    p99_ms: float
+    p999_ms: float
+    slowest_device: str
+    """The reader with the highest p99."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observer:
+    """The device whose entries the report is based on."""
+
+    name: str
+    serial: str
+    is_running: bool
+    newest_ms: int | None
+    """The time of the newest entry that it has from another device."""
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierNight:
+    night: int
+    is_complete: bool
+
+
+@dataclass(frozen=True, slots=True)
+class NightReport:
+    venue: str
+    currency: str
+    exponent: int
+    night: int
+    """The number of the night, from 1."""
+    is_complete: bool
+    verdict: str
+    """A headline, such as "39 of 40 bars are in"."""
+    unix_ms: int
+    observer: Observer
+    earlier_nights: tuple[EarlierNight, ...]
+    problems: tuple[Problem, ...]
+    """Worst first."""
+    devices: tuple[SellingDevice, ...]
+    gateways: tuple[Gateway, ...]
+    links: tuple[Link, ...]
+    couriers: tuple[Courier, ...]
+    money: MoneyPlaces
+    drawers: tuple[Drawer, ...]
+    losses: tuple[Loss, ...]
+    cases: tuple[Case, ...]
+    latency: TapLatency | None
