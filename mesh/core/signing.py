@@ -39,6 +39,7 @@ class Domain(Enum):
     FISCAL_MARK = b"tapmesh/fiscal-mark/1"
     SUCCESSION = b"tapmesh/succession/1"
     ACK_BATCH = b"tapmesh/ack-batch/1"
+    ARCHIVE = b"tapmesh/archive/1"
 
 
 RawSign: TypeAlias = Callable[[bytes], bytes]

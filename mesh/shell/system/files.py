@@ -1,4 +1,4 @@
-"""Atomic creation and bounded reading of small files.
+"""Atomic creation and bounded reading of files.
 
 * A file gets its name only after its contents are durable (fsync of the file, then of its directory).
 * Existing files are never overwritten, even in a race between processes (`link` is atomic).
@@ -11,8 +11,10 @@ import errno
 import os
 import secrets
 import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from mesh.errors import LocalError, StorageError
 
@@ -33,12 +35,19 @@ class KeyFileExposed(LocalError):
 
 def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
     """Create `path` with `data`, durably and atomically, or raise :class:`AlreadyExists` or :class:`StorageError`."""
+    with create_file(path, private=private) as file:
+        file.write(data)
+
+
+@contextmanager
+def create_file(path: Path, *, private: bool = False) -> Iterator[BinaryIO]:
+    """Like :func:`write_new_file`, for data that the block streams. If the block raises, no file is left."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
+        descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
         try:
-            with os.fdopen(descriptor, "wb") as file:
-                file.write(data)
+            with os.fdopen(descriptor, "w+b") as file:
+                yield file
                 file.flush()
                 os.fsync(file.fileno())
             _link_into_place(partial, path)
@@ -111,20 +120,30 @@ def read_private_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
 
 
 def _read(path: Path, bytes_max: int, meaning: str, *, private: bool) -> bytes:
-    try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | (os.O_NOFOLLOW if private else 0))
-    except OSError as error:
-        raise CannotRead(f"{meaning} cannot be read from {path}: {error.strerror}") from error
-    with os.fdopen(descriptor, "rb") as file:
-        status = os.fstat(file.fileno())
-        if not stat.S_ISREG(status.st_mode):
-            raise CannotRead(f"cannot read {meaning}: {path} is not a regular file")
-        if private:
-            _require_private(path, status, meaning)
+    with open_file(path, meaning=meaning, private=private) as file:
         data = file.read(bytes_max + 1)
     if len(data) > bytes_max:
         raise CannotRead(f"{path} exceeds {bytes_max} bytes, the size limit for {meaning}")
     return data
+
+
+@contextmanager
+def open_file(path: Path, *, meaning: str, private: bool = False) -> Iterator[BinaryIO]:
+    """Open a regular file of any size for reading, or raise :class:`CannotRead`."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | (os.O_NOFOLLOW if private else 0))
+    except OSError as error:
+        raise CannotRead(f"{meaning} cannot be read from {path}: {error.strerror}") from error
+    try:
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode):
+            raise CannotRead(f"cannot read {meaning}: {path} is not a regular file")
+        if private:
+            _require_private(path, status, meaning)
+        with os.fdopen(descriptor, "rb", closefd=False) as file:
+            yield file
+    finally:
+        os.close(descriptor)
 
 
 def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
