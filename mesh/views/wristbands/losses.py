@@ -118,8 +118,8 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
     competing = [txn for branches in account.conflicts for txn in branches.facts if txn.operation != MOVED_AWAY]
     if competing:
         return LossReason.REPLACED_WRISTBAND, competing
-    if credits := [txn for txn in account.uncounted if txn.delta_minor > 0]:
-        return LossReason.INVALID_CREDIT, credits
+    if excluded := [txn for txn in account.uncounted if txn.delta_minor > 0]:
+        return LossReason.INVALID_CREDIT, excluded
     if reissues:
         return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
     return LossReason.UNEXPLAINED, []
