@@ -38,6 +38,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "device": "Enrol by file, show settings, recover a damaged store.",
         "doctor": "Check that this device is ready, and explain what is not.",
         "status": "Show peers, replication progress and unreplicated sales.",
+        "night": "Show whether everything is in, and close the night.",
         "latency": "Show tap latency by reader and by stage.",
     },
     "Auditors and developers": {

@@ -58,6 +58,12 @@ class Kind(IntEnum):
     """Stock delivered to or removed from bars; control lane."""
     SUPPLEMENT = 26
     """Further facts about the next TAP, SALE or TILL entry, such as cash rounding; money lane."""
+    CLOSE = 27
+    """A selling device's last entry of a night: the heads of all its money logs; control lane."""
+    NIGHT_END = 28
+    """A gateway's or manager's statement that a night has been archived; control lane."""
+    WRITE_OFF = 29
+    """A manager's decision to stop waiting for a selling device; control lane."""
     LATENCY = 32
     """Histograms of a reader's tap latency by stage; telemetry lane."""
 

@@ -97,8 +97,13 @@ class OpenLogs:
         if head is None or self._signer.next_seq(head.log_id) == head.seq + 1:
             return head
         # The signer is out of step with the disk, after a rollback or a hardware token failure.
-        self.earlier.append(self.heads.pop(slot))
+        self.finish(slot)
         return None
+
+    def finish(self, slot: LogSlot) -> None:
+        """Append no more to a slot's log, if it has one. The slot's next entry opens a new log."""
+        if slot in self.heads:
+            self.earlier.append(self.heads.pop(slot))
 
     def _sign(self, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
         return self._signer.sign_entry(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=int(kind), body=body)

@@ -20,6 +20,7 @@ from mesh.entries.double_spend import DOUBLE_SPEND
 from mesh.entries.end import END
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
+from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.entries.reimbursement import BORNE
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
@@ -35,6 +36,7 @@ from mesh.errors import PeerError
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
+    *(CLOSE, NIGHT_END, WRITE_OFF),
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT),
     LATENCY,
 )

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.bundle_key import may_hold_card_key
@@ -30,6 +31,7 @@ from mesh.views.monitoring.couriers import PickupsView
 from mesh.views.monitoring.open_bars import OpenBarsView
 from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
+from mesh.views.night.closes import ClosesView, Signed
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
@@ -69,6 +71,7 @@ class DeviceViews:
         self.checks = OnlineChecksView(root, self.trust, tables)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
+        self.closes = ClosesView(root, self.trust, tables)
         self.carried = PickupsView(tables)
         self.priority_entries = PriorityEntriesView(tables)
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
@@ -90,6 +93,7 @@ class DeviceViews:
         self.cards.open_log(log_id, genesis)  # Also opens the log in `self.trust`.
         self.devices.add(genesis.certificate)
         self.ends.open_log(log_id, genesis)
+        self.closes.open_log(log_id, genesis)
         self.cash.open_log(log_id, genesis.certificate)
         self.open_bars.open_log(log_id, genesis)
 
@@ -106,6 +110,7 @@ class DeviceViews:
         if genesis.lane is Lane.MONEY:
             if genesis.certificate.roles & SELLING:
                 self.vouchers.fold(run)
+                self.closes.fold_money(run)
             return self.cards.fold(run)
         self.trust.fold(run)
         self.receipts.fold_entries(run, genesis)
@@ -155,6 +160,15 @@ def _fold_device(views: DeviceViews, entry: _ControlEntry) -> None:
         views.devices.fold(entry.body)
 
 
+def _fold_night(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
+    views.closes.fold(kind, Signed(entry.log_id, entry.seq, entry.id, entry.time_ms, entry.body))
+
+
+def _fold_end(views: DeviceViews, entry: _ControlEntry) -> None:
+    views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body)
+    _fold_night(Kind.END, views, entry)
+
+
 _Folds: TypeAlias = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
 
 _REPLAYED_FOLDS: Final[_Folds] = {
@@ -164,7 +178,8 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
-    Kind.END: lambda views, entry: views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body),
+    Kind.END: _fold_end,
+    **{kind: partial(_fold_night, kind) for kind in (Kind.CLOSE, Kind.NIGHT_END, Kind.WRITE_OFF)},
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms),
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,

@@ -24,12 +24,13 @@ from mesh.shell.system.output import Output
 from reader.chips.profile import Antenna
 from reader.display.panel_parts import Choice
 from reader.display.translation import ENGLISH, Translator
+from reader.program.closing import NightCloser, announce_closing, announce_opening
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
 from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
-from reader.program.telemetry import announce_closing, announce_opening, publish_latency
+from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.screen.command_parser import help_rows, normalise_command
@@ -145,8 +146,12 @@ class _ReaderApp:
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
         self.tap_loop.on_read = equipment.register.sightings.add
+        register, offered = equipment.register, equipment.payment_choices
+        self._closer = NightCloser(
+            device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
+        )
         self._input = StaffInput(
-            device, equipment.register, self._console, self.displays, commands, equipment.payment_choices, fiscal
+            device, register, self._console, self.displays, commands, offered, fiscal, self._closer.close
         )
 
     def _on_painted(self, tap_id: bytes, at_us: int) -> None:
@@ -181,6 +186,7 @@ class _ReaderApp:
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
+        nursery.start_soon(self._closer.follow_night_ends, self.displays.show_reply)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)

@@ -28,7 +28,7 @@ def normalise_command(line: str) -> str:
 def help_rows(choices: Collection[Choice]) -> list[str]:
     """Return the rows of `help`: common commands, occasional till commands, and the rest."""
     usual, rare = command_examples(choices)
-    return [", ".join(row) for row in ([*usual, "cancel", "void"], rare, ["status", "quit"]) if row]
+    return [", ".join(row) for row in ([*usual, "cancel", "void"], rare, ["status", "close", "quit"]) if row]
 
 
 _FIXED_COMMANDS: Final[Mapping[str, Command]] = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
 
@@ -26,6 +26,7 @@ from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLas
 from reader.tap.events import InvalidCommand
 
 SAME_AGAIN: Final = "same"
+_CLOSE_NIGHT: Final = frozenset({"close", "close night", "close the night"})
 _PRICE_LIST_PIN: Final = re.compile(r"@\S+ ")
 """The part of a page's order that fixes the price list and the minute."""
 
@@ -40,10 +41,11 @@ class StaffInput:
         checkout: trio.MemorySendChannel[Command],
         offered_payments: Callable[[], tuple[str, ...]],
         fiscal: FiscalDeadline,
+        close_night: Callable[[], Awaitable[RegisterReply]],
     ) -> None:
         self._device, self._register, self._lines, self._displays = device, register, lines, displays
         self._checkout, self._offered_payments = checkout, offered_payments
-        self._fiscal = fiscal
+        self._fiscal, self._close_night = fiscal, close_night
         self._quota = SalesQuota(device)
         self._last_order = ""
 
@@ -80,12 +82,12 @@ class StaffInput:
 
     async def _run_register_command(self, line: str) -> RegisterReply | RefundOrder | None:
         """Run a register command after all earlier commands, so that a report includes the sale just entered."""
-        if not self._register.handles(line):
+        if line not in _CLOSE_NIGHT and not self._register.handles(line):
             return None
         reached = trio.Event()
         await self._checkout.send(Barrier(reached))
         await reached.wait()
-        return await self._register.execute(line)
+        return await (self._close_night() if line in _CLOSE_NIGHT else self._register.execute(line))
 
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of

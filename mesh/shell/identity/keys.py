@@ -198,3 +198,16 @@ def load_identity(directory: Path) -> Identity:
             "device's own files, or enrol it again; its signed sales stay valid either way."
         )
     return Identity(directory, root, certificate, signer)
+
+
+def read_device_certificates(directory: Path) -> tuple[VenueRoot, DeviceCertificate]:
+    """Return the venue's and the device's certificate, without loading any private key."""
+    certificate_file = directory / CERTIFICATE_FILE
+    if not certificate_file.exists():
+        raise NotEnrolled(
+            f"there is no enrolled device in {directory}. Pass the directory that the device's program uses, as in "
+            f"'tapmesh reader run --dir'"
+        )
+    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+    certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
+    return root, certificate

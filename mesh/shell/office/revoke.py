@@ -112,7 +112,7 @@ async def revoke(venue: Path, name: str, request: CutoffRequest) -> RevocationRe
     async with open_manager(venue) as device:
         recovery = recover_registry(venue, device)
         try:
-            certificate = _resolve_device(authority, venue, name, request)
+            certificate = resolve_device(authority, venue, name, request)
             _require_not_own_manager(device.certificate, certificate)
         except LocalError as error:
             refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
@@ -189,13 +189,14 @@ async def rotate_bundle_key(venue: Path) -> KeyRotation:
 def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
     """Release a device's name; its entries stay valid. Return its certificate, and False if already released."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    certificate = _resolve_device(authority, venue, name, None)
+    certificate = resolve_device(authority, venue, name, None)
     if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
         raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
     return certificate, open_office(venue).free_name(certificate)
 
 
-def _resolve_device(authority: Authority, venue: Path, query: str, request: CutoffRequest) -> DeviceCertificate:
+def resolve_device(authority: Authority, venue: Path, query: str, request: CutoffRequest) -> DeviceCertificate:
+    """Find a device by name or fingerprint. Without a cutoff request, a reused name means its active holder."""
     found = find_device(authority, query)
     if not found:
         raise NotIssued(

@@ -39,9 +39,11 @@ from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.notices import DeviceNotice
 from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.bootstrap_import import watch_bootstrap_spool
+from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.night_end import NIGHT_END_SUFFIX, end_night_from_file
 from mesh.shell.service.notice_text import emit_notice, roles, roles_text
+from mesh.shell.service.spool import serve_spool
 from mesh.shell.service.status import StatusReporter
 from mesh.shell.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.service.status_text import TEST_EVENT
@@ -258,7 +260,7 @@ async def _run(
             nursery.start_soon(_handle_input_and_signals, send, options, nursery.cancel_scope)
             nursery.start_soon(_emit_notices, notices, device, output)
             nursery.start_soon(_emit_entry_counts, device, output)
-            nursery.start_soon(watch_bootstrap_spool, device, output)
+            nursery.start_soon(_serve_requests, device, output)
             if options.network:
                 await nursery.start(network.run)
             await nursery.start(_run_status_server, device, output)
@@ -278,6 +280,11 @@ def _load_service(name: str) -> Callable[..., Awaitable[None]]:
     (found,) = entry_points(group="tapmesh.services", name=name)
     loaded: Callable[..., Awaitable[None]] = found.load()
     return loaded
+
+
+async def _serve_requests(device: Device, output: Output) -> None:
+    import_bundle, end_night = partial(import_bundle_file, device, output), partial(end_night_from_file, device)
+    await serve_spool(device, {BOOTSTRAP_SUFFIX: import_bundle, NIGHT_END_SUFFIX: end_night})
 
 
 async def _run_status_server(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:

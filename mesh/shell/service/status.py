@@ -16,7 +16,7 @@ from typing import Final
 
 import trio
 
-from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.currency import Currency
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
@@ -26,7 +26,7 @@ from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.quota_alerts import quota_alerts
-from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
+from mesh.shell.identity.keys import Identity, read_device_certificates
 from mesh.shell.service.catch_up import backlog_alert, backlog_fields
 from mesh.shell.service.notice_text import author_name, roles
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
@@ -353,14 +353,7 @@ def _disk_usage(directory: Path) -> int:
 
 def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
     """Compute the status of a stopped device from its files, read-only."""
-    certificate_file = directory / CERTIFICATE_FILE
-    if not certificate_file.exists():
-        raise NotEnrolled(
-            f"there is no enrolled device in {directory}. Pass the directory that the device's program uses, as in "
-            f"'tapmesh reader run --dir'"
-        )
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
-    certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
+    root, certificate = read_device_certificates(directory)
     with open_stored_state(directory, certificate, root) as state:
         return _stored_status(directory, root, certificate, state, now_ms)
 

@@ -102,6 +102,14 @@ class LogWriter:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""
         return self._logs.open.heads.get(lane)
 
+    def earlier_heads(self) -> list[KnownHead]:
+        """Return the heads of the device's finished logs."""
+        return list(self._logs.open.earlier)
+
+    def finish(self, lane: Lane) -> None:
+        """Make the lane's next entry open a new log."""
+        self._logs.open.finish(lane)
+
     def write(self, work: Callable[[BatchStore], None]) -> None:
         """Run `work` in one transaction without appending an entry."""
         self._logs.store.in_transaction(lambda: work(self._logs.store))

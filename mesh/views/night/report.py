@@ -81,7 +81,7 @@ class SellingDevice:
     """The number of this night's entries that are known to exist, but are not stored here."""
     unsettled_entries: int
     has_later_sales: bool
-    """True if it has recorded money since its close. That belongs to the next night."""
+    """True if it has sold since its close. That belongs to the next night."""
     presence: Presence
     money: DeviceMoney
     action: str | None

@@ -28,7 +28,7 @@ from mesh.shell.devices.device import QuotaExhausted, open_device
 from mesh.shell.office.revoke import CutoffPosition, revoke
 from mesh.shell.service.status import status_on_disk
 from mesh.views.config.causal_closure import ExclusionReason, causal_closure
-from reader.program.telemetry import announce_closing, announce_opening
+from reader.program.closing import announce_closing, announce_opening
 from tests.factory import LogWriter, Wristband
 from tests.harness import Puppet, World, messages_in
 from tests.office import write_office
@@ -220,7 +220,7 @@ async def test_office_reserves_the_end_of_its_quota_for_revocations(tmp_path, mo
 
 
 async def test_clean_restarts_without_sales_stop_opening_logs(tmp_path, monkeypatch):
-    monkeypatch.setattr("reader.program.telemetry.REOPENING_LOGS_MAX", 2)
+    monkeypatch.setattr("reader.program.closing.REOPENING_LOGS_MAX", 2)
     BAR.write_directory(tmp_path / "bar")
     seen = []
     for _ in range(4):

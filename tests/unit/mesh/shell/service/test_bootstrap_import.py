@@ -1,6 +1,7 @@
 """A running program verifies, stores and replicates a bootstrap bundle."""
 
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import trio
@@ -12,8 +13,8 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.revoke import revoke
 from mesh.shell.office.venue import accept_response, build_bootstrap, edit_document, enrol
-from mesh.shell.service import bootstrap_import
-from mesh.shell.service.bootstrap_import import BootstrapRejected, submit_bootstrap, watch_bootstrap_spool
+from mesh.shell.service import spool
+from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file, submit_bootstrap
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.views.config.automerge_document import ConfigEdit
 from tests.joining import READER, RecordedOutput, make_event
@@ -29,14 +30,16 @@ async def enrolled(event, name):
 @asynccontextmanager
 async def running_program(directory):
     async with open_device(directory) as device, trio.open_nursery() as nursery:
-        nursery.start_soon(watch_bootstrap_spool, device, RecordedOutput())
+        nursery.start_soon(
+            spool.serve_spool, device, {BOOTSTRAP_SUFFIX: partial(import_bundle_file, device, RecordedOutput())}
+        )
         yield device
         nursery.cancel_scope.cancel()
 
 
 @pytest.fixture(autouse=True)
 def fast_polling(monkeypatch):
-    monkeypatch.setattr(bootstrap_import, "_POLL_S", 0.01)
+    monkeypatch.setattr(spool, "_POLL_S", 0.01)
 
 
 async def test_running_reader_imports_and_stores_a_cap_and_a_revocation(tmp_path):
@@ -84,14 +87,14 @@ async def test_foreign_or_corrupt_bundle_changes_nothing(tmp_path):
     async with running_program(bar) as device:
         before = device.entries_held
         for data in (encode_bootstrap_bundle(await build_bootstrap(other)), damaged, b"no starter"):
-            with pytest.raises(BootstrapRejected, match="rejected the file"):
+            with pytest.raises(spool.RequestRejected, match="rejected the file"):
                 await trio.to_thread.run_sync(submit_bootstrap, bar, data)
         assert device.entries_held == before
         assert Role.READER in device.certificate.roles
 
 
 async def test_submission_times_out_and_removes_its_file(tmp_path, monkeypatch):
-    monkeypatch.setattr(bootstrap_import, "_RESPONSE_TIMEOUT_S", 0)
-    with pytest.raises(BootstrapRejected, match="Stop it, load the file"):
+    monkeypatch.setattr(spool, "_RESPONSE_TIMEOUT_S", 0)
+    with pytest.raises(spool.RequestRejected, match="Stop it, repeat this command"):
         submit_bootstrap(tmp_path, b"")
     assert list((tmp_path / "brought").iterdir()) == []

@@ -1,0 +1,98 @@
+"""The night report as text for a terminal."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.views.night.report import DeviceState, Drawer, Gateway, NightReport, Presence, SellingDevice, Severity
+from mesh.views.night.wording import Wording
+
+_MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
+
+
+def night_lines(report: NightReport) -> Iterator[str]:
+    """Yield the verdict and the problems, followed by the details."""
+    wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
+    yield f"COMPLETE: {report.verdict}" if report.is_complete else f"NOT COMPLETE: {report.verdict}"
+    yield _source(report, wording)
+    for night in report.earlier_nights:
+        yield f"Night {night.night} is {'complete' if night.is_complete else 'incomplete'}."
+    states = Counter(bar.state.replace("_", " ") for bar in report.devices)
+    sections = {
+        "Problems, worst first": _problem_lines(report),
+        "Where the event's money is": _money_lines(report, wording),
+        f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": (
+            _bar_line(bar, wording) for bar in sorted(report.devices, key=lambda bar: bar.is_complete)
+        ),
+        "Gateways": (_gateway_line(gateway, wording) for gateway in report.gateways),
+        "Drawers": (_drawer_line(drawer, wording) for drawer in report.drawers),
+        "Losses and suspense": (
+            f"{loss.account} {wording.money(loss.amount_minor)}: {loss.text}" for loss in report.losses
+        ),
+    }
+    for title, lines in sections.items():
+        if body := [f"  {line}" for line in lines]:
+            yield from ("", title, *body)
+
+
+def _source(report: NightReport, wording: Wording) -> str:
+    observer = report.observer
+    holder = observer.name if observer.is_running else f"{observer.name} (not running)"
+    news = "nothing" if observer.newest_ms is None else f"entries up to {wording.clock(observer.newest_ms)}"
+    return f"{report.venue}, night {report.night}, as {holder} knows it. From other devices it has {news}."
+
+
+def _problem_lines(report: NightReport) -> Iterator[str]:
+    for problem in report.problems:
+        yield f"{_MARKS[problem.severity]} {problem.text}"
+        yield f"   {problem.remedy}"
+
+
+def _money_lines(report: NightReport, wording: Wording) -> Iterator[str]:
+    money = report.money
+    places = {
+        "on wristbands": money.on_wristbands_minor,
+        "at bars only": money.at_bars_minor,
+        "on phones": money.on_phones_minor,
+        "at the gateway": money.at_gateway_minor,
+        "in the ledger": money.in_ledger_minor,
+    }
+    return (f"{place:<15} {wording.money(amount):>18}" for place, amount in places.items())
+
+
+def _bar_line(bar: SellingDevice, wording: Wording) -> str:
+    if bar.state is DeviceState.CLOSED and bar.closed_ms is not None:
+        state = f"closed at {wording.clock(bar.closed_ms)}"
+    elif bar.state in {DeviceState.ACTIVE, DeviceState.SILENT}:
+        state = _presence_text(bar.presence, wording)
+    else:
+        state = bar.state.replace("_", " ")
+    later = ", has sold since" if bar.has_later_sales else ""
+    return f"{bar.name}: {state}{later}. {bar.action or 'Everything is in.'}"
+
+
+def _presence_text(presence: Presence, wording: Wording) -> str:
+    if presence.is_active:
+        return "active"
+    return "never heard from" if presence.heard_ms is None else f"silent since {wording.clock(presence.heard_ms)}"
+
+
+def _gateway_line(gateway: Gateway, wording: Wording) -> str:
+    parts = [_presence_text(gateway.presence, wording)]
+    if gateway.uplink_up is not None and gateway.presence.is_active:
+        since = "" if gateway.uplink_down_since_ms is None else f" since {wording.clock(gateway.uplink_down_since_ms)}"
+        parts.append("uplink up" if gateway.uplink_up else f"uplink down{since}")
+    if gateway.unforwarded_entries:
+        parts.append(f"{gateway.unforwarded_entries:,} to forward")
+    return f"{gateway.name}: {', '.join(parts)}"
+
+
+def _drawer_line(drawer: Drawer, wording: Wording) -> str:
+    expected = f"expected {wording.money(drawer.expected_minor)}"
+    if drawer.counted_minor is None or drawer.difference_minor is None:
+        return f"{drawer.device}: not counted yet, {expected}"
+    counted, difference = wording.money(drawer.counted_minor), wording.money(drawer.difference_minor)
+    return f"{drawer.device}, Z {drawer.z}: {expected}, counted {counted}, difference {difference}"

@@ -1,0 +1,42 @@
+"""Read the night report from a device's directory."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.storage.stored_state import open_stored_state
+from mesh.views.night.assemble import night_report
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.report import NightReport
+
+_STATUS_TIMEOUT_S: Final = 5.0
+
+
+@contextmanager
+def open_holdings(directory: Path) -> Iterator[Holdings]:
+    """Read a device's logs without changing them. The device may be running."""
+    root, certificate = read_device_certificates(directory)
+    with open_stored_state(directory, certificate, root) as state:
+        yield state
+
+
+def live_status(directory: Path) -> dict[str, Any] | None:
+    """Return the status of the device's program, or None if it is stopped or does not answer."""
+    try:
+        with connect_status(directory, _STATUS_TIMEOUT_S) as client:
+            return client.request()
+    except (NotRunning, NoStatusResponse):
+        return None
+
+
+def read_night(directory: Path, night: int | None = None) -> NightReport:
+    """Report on a night, by default the current one, from a running or stopped device."""
+    now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
+    with open_holdings(directory) as holdings:
+        return night_report(holdings, now_ms, live, night)
