@@ -373,6 +373,12 @@ LATENCY_ENTRY_S_MAX: Final = 600.0
 LATENCY_US_MAX: Final = 3600 * 1_000_000
 """Longer durations are clamped to this."""
 
+# --- Heartbeats (protocol; docs/spec/heartbeat.md) -----------------------------------------------------------------
+HEARTBEAT_BYTES_MAX: Final = 4096
+HEARTBEAT_CONTACTS_MAX: Final = 64
+"""Ended links and phone visits in one heartbeat, and remembered for one log. The newest are kept."""
+HEARTBEAT_INTERVAL_S_MAX: Final = 6 * 3600
+
 # --- Planning -----------------------------------------------------------------------------------------------------
 PLAN_BYTES_MAX: Final = 64 * 1024
 """A file that describes a venue for `tapmesh plan`."""

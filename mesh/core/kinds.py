@@ -66,6 +66,8 @@ class Kind(IntEnum):
     """A manager's decision to stop waiting for a selling device; control lane."""
     LATENCY = 32
     """Histograms of a reader's tap latency by stage; telemetry lane."""
+    HEARTBEAT = 33
+    """A running device's sign of life, with its links and the state of its uplink; telemetry lane."""
 
 
 class Lane(IntEnum):

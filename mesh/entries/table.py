@@ -18,6 +18,7 @@ from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.entries.double_spend import DOUBLE_SPEND
 from mesh.entries.end import END
+from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
@@ -38,7 +39,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     *(CLOSE, NIGHT_END, WRITE_OFF),
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT),
-    LATENCY,
+    *(LATENCY, HEARTBEAT),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}
 

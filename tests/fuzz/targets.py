@@ -74,6 +74,7 @@ from mesh.core.online_check import (
 )
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
 from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
@@ -121,6 +122,15 @@ REQUEST: Final = make_request(
     sign_log=BAR_A.sign,
 )
 STARTER_RUN: Final = encode([WORLD.earlier.log_id, 1, encode_batch(WORLD.earlier.entries)])
+HEARTBEAT = Heartbeat(
+    21,
+    "north",
+    -3,
+    (bytes(16), 7),
+    (PeerLink(b"peer", 2),),
+    (PastContact(ContactType.LOST, b"lost", 4), PastContact(ContactType.PHONE, bytes(8), 9)),
+    UplinkState(30, 12),
+)
 END: Final = EndBody(KnownHead(bytes(16), 3, bytes(32)), (UnfinishedTap(bytes(16), Operation.SALE, 650, bytes(8)),))
 ORDER: Final = Order(
     bytes(32),
@@ -283,6 +293,7 @@ PLAIN: Final = {
         bytes_max=256,
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
+    "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),
     "sale": Target(lambda data: decode_sale(data).encode(), (SALE.encode(),), bytes_max=1024),
     "stock": Target(
         lambda data: decode_delivery(data).encode(),

@@ -1,0 +1,80 @@
+"""When a device writes a heartbeat (docs/spec/heartbeat.md). No I/O.
+
+* The interval is proportional to the number of devices, so the whole venue writes heartbeats at a constant rate.
+* A process starts with short intervals that double, because its links and its clock skew are still settling.
+* A change that the operator should see brings the next heartbeat forward. A token bucket limits that.
+* Heartbeats slow down as the telemetry quota fills, and stop before anyone is warned about that quota.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from mesh.core.quota import MIB, Usage
+from mesh.limits import HEARTBEAT_INTERVAL_S_MAX
+
+VENUE_INTERVAL_S: Final = 3
+"""The venue's devices together write one periodic heartbeat in this time."""
+INTERVAL_S_MIN: Final = 10
+FIRST_DELAY_S: Final = 5
+"""A process that ends sooner opens no log."""
+EARLY_DELAY_S: Final = 3
+"""The time between a change and its heartbeat, in which related changes are collected and a broken link may return."""
+EARLY_BURST_MAX: Final = 6
+EARLY_REFILL_INTERVALS: Final = 4
+"""After the burst, a device may write one early heartbeat in this many intervals."""
+_QUOTA_SHARE_MAX: Final = 0.7
+_DOUBLING_BYTES: Final = MIB
+"""The shortest interval doubles with each such amount of the device's telemetry."""
+_DOUBLING_LOGS: Final = 25
+"""The first delay doubles with each such number of its telemetry logs, which ends any loop of restarts."""
+
+
+def steady_interval_s(devices: int, telemetry_bytes: int = 0) -> int:
+    """Return the interval of a device that has been running for a while.
+
+    >>> steady_interval_s(7), steady_interval_s(200), steady_interval_s(2, 3 * MIB)
+    (21, 600, 80)
+    """
+    shortest_s = INTERVAL_S_MIN * 2 ** (telemetry_bytes // _DOUBLING_BYTES)
+    return min(HEARTBEAT_INTERVAL_S_MAX, int(max(shortest_s, VENUE_INTERVAL_S * devices)))
+
+
+class HeartbeatSchedule:
+    """The schedule of one process. `usage` is the live usage of its telemetry lane; times are monotonic seconds."""
+
+    def __init__(self, usage: Usage, now_s: float) -> None:
+        self._usage = usage
+        self._periodic_s = now_s + FIRST_DELAY_S * 2.0 ** (len(usage.logs) // _DOUBLING_LOGS)
+        self._early_s = math.inf
+        self._interval_s = 0
+        """The last promise; 0 before the first heartbeat."""
+        self._steady_s = INTERVAL_S_MIN
+        self._tokens, self._refilled_s = float(EARLY_BURST_MAX), now_s
+
+    @property
+    def due_s(self) -> float:
+        """The time of the next heartbeat; infinite if the quota allows no more."""
+        return min(self._periodic_s, self._early_s) if self._usage.share < _QUOTA_SHARE_MAX else math.inf
+
+    def set_changed(self, has_changed: bool, now_s: float) -> None:
+        """Request an early heartbeat, or withdraw the request. The first heartbeat is never early."""
+        if not has_changed or not self._interval_s:
+            self._early_s = math.inf
+        elif self._early_s == math.inf:
+            token_s = self._refilled_s + (1 - self._tokens) * self._refill_s
+            self._early_s = max(now_s + EARLY_DELAY_S, token_s)
+
+    def advance(self, devices: int, now_s: float) -> int:
+        """Note that a heartbeat is being written, and return the seconds within which the next one is due."""
+        self._tokens = min(EARLY_BURST_MAX, self._tokens + (now_s - self._refilled_s) / self._refill_s)
+        self._tokens -= now_s < self._periodic_s
+        self._steady_s = steady_interval_s(devices, self._usage.size_bytes)
+        self._interval_s = min(self._steady_s, 2 * self._interval_s or steady_interval_s(0, self._usage.size_bytes))
+        self._refilled_s, self._periodic_s, self._early_s = now_s, now_s + self._interval_s, math.inf
+        return self._interval_s
+
+    @property
+    def _refill_s(self) -> float:
+        return EARLY_REFILL_INTERVALS * self._steady_s
