@@ -322,6 +322,8 @@ SCREEN_REQUEST_S_MAX: Final = 5.0
 """Time for a browser to send its request, and to read the response."""
 SCREEN_SEND_S_MAX: Final = 10.0
 """A page that does not read its updates for this long is disconnected."""
+DASHBOARD_CONNECTIONS_MAX: Final = 128
+"""Browser connections to `tapmesh dashboard`. The next one evicts the oldest."""
 
 # --- Joining by code ----------------------------------------------------------------------------------------------
 JOIN_DEVICES_MAX: Final = 1024

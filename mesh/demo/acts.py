@@ -15,9 +15,10 @@ from typing import Any, Final
 import trio
 
 from mesh.demo.event import LOOPBACK, NORTH, SOUTH, DemoEvent, DemoReader, DemoWristband, format_money
-from mesh.demo.phone import PHONE_S_MAX, ZoneProxy, browse, find_browser, render_qr_code
+from mesh.demo.phone import PHONE_S_MAX, ZoneProxy, browse, find_browser
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup, event, run
 from mesh.demo.stage import Stage
+from mesh.web.qr import qr_text
 
 READERS: Final = ("Till", "Bar A", "Bar B", "Bar C", "Bar D")
 LOOPBACK_OPTIONS: Final = ("--interface", LOOPBACK, "--json", "--until-eof")
@@ -160,7 +161,7 @@ class CloneDemo:
 
     async def _wait_for_phone(self, address: str) -> bool:
         """Show the courier page's QR code. Return False if no phone syncs in time."""
-        self.stage.code(render_qr_code(address))
+        self.stage.code(qr_text(address))
         self.stage.narrate(f"Scan this with a phone on this network, and keep the page open: {address}")
         synced = await self.readers["Bar A"].wait_for(PHONE_S_MAX, _PHONE_SYNCED)
         self.stage.code("")

@@ -5,7 +5,6 @@ Browser storage is per origin, so all zones must share one address. Headless Chr
 
 from __future__ import annotations
 
-import io
 import os
 import shutil
 import socket
@@ -16,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import segno
 import trio
 
 from mesh.demo.event import LOOPBACK
@@ -39,12 +37,6 @@ def local_address() -> str:
             return LOOPBACK
         address: str = probe.getsockname()[0]
         return address
-
-
-def render_qr_code(address: str) -> str:
-    buffer = io.StringIO()
-    segno.make(address, error="m", micro=False).terminal(buffer, compact=True)
-    return buffer.getvalue()
 
 
 class ZoneProxy:

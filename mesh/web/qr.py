@@ -1,7 +1,8 @@
-"""QR codes for printed and on-screen pages."""
+"""QR codes for pages and terminals."""
 
 from __future__ import annotations
 
+import io
 from typing import Literal
 
 import segno
@@ -16,3 +17,10 @@ def qr_svg(text: str, error: Literal["l", "m", "q"] = "m") -> str:
     code = segno.make(text, error=error, micro=False, encoding="utf-8")
     svg: str = code.svg_inline(border=4, light="#fff", omitsize=True)
     return svg
+
+
+def qr_text(text: str) -> str:
+    """Return a QR code as lines for a terminal."""
+    buffer = io.StringIO()
+    segno.make(text, error="m", micro=False).terminal(buffer, compact=True)
+    return buffer.getvalue()

@@ -1,0 +1,36 @@
+"""Access tokens for pages.
+
+A page receives its token in the URL fragment, which browsers send neither to servers nor in referrers.
+"""
+
+from __future__ import annotations
+
+import secrets
+from hmac import compare_digest
+from pathlib import Path
+from typing import Final
+
+from mesh.errors import LocalError
+from mesh.shell.system.files import read_private_file, write_new_file
+
+TOKEN_BYTES: Final = 16
+_TOKEN_FILE_BYTES_MAX: Final = 64
+
+
+def new_token() -> str:
+    return secrets.token_urlsafe(TOKEN_BYTES)
+
+
+def load_or_create_token(path: Path, meaning: str) -> str:
+    """Return the token in a private file, so that an open page can reconnect after a restart."""
+    if not path.exists():
+        write_new_file(path, new_token().encode("ascii"), private=True)
+    token = read_private_file(path, bytes_max=_TOKEN_FILE_BYTES_MAX, meaning=meaning).decode("ascii", "replace").strip()
+    if not token:
+        raise LocalError(f"{path} ({meaning}) is empty. Delete the file, and the next start creates a new one")
+    return token
+
+
+def is_same_token(candidate: str, token: str) -> bool:
+    """Compare in constant time."""
+    return compare_digest(candidate.encode("utf-8", "replace"), token.encode("utf-8"))
