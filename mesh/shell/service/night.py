@@ -23,6 +23,7 @@ def open_holdings(directory: Path) -> Iterator[Holdings]:
     """Read a device's logs without changing them. The device may be running."""
     root, certificate = read_device_certificates(directory)
     with open_stored_state(directory, certificate, root) as state:
+        state.fold_money()
         yield state
 
 

@@ -1,7 +1,7 @@
-"""A device's views for `status` and `doctor`, read from its files without changing them. The device may be running.
+"""A device's views for `night`, `status` and `doctor`, read from its files without changing them. It may be running.
 
-They start from the checkpoint, if it is usable. Money entries after it are counted but not folded, so the views of
-wristbands, vouchers and till totals are incomplete.
+They start from the checkpoint, if it is usable. Money entries after it are counted, but the views of wristbands, sales
+and vouchers lack them until :meth:`StoredState.fold_money` is called.
 """
 
 from __future__ import annotations
@@ -64,6 +64,15 @@ class StoredState:
             for replay in (replay for replay in of_store if replay.log.log_id in self.geneses):
                 with suppress(PeerError):
                     self._read_log(stores[name], replay)
+
+    def fold_money(self) -> None:
+        """Fold the money entries that the checkpoint does not cover. Without a checkpoint, that is the whole event."""
+        for log_id, replay in self._replays.items():
+            genesis = self.geneses[log_id]
+            if genesis.lane is Lane.MONEY and replay.uncovered():
+                with suppress(PeerError):
+                    for batch in replay.batches():
+                        self.views.fold(batch, genesis, self._node.untrusted_from.get(log_id))
 
     def held_seq(self, log_id: bytes) -> int:
         """Return the last seq up to which the log is stored without a gap, or -1."""
