@@ -25,8 +25,9 @@ def closing_drafts(
     money_logs = set(views.closes.money_logs(serial))
 
     def drafts(earlier: Sequence[KnownHead], current: KnownHead | None) -> list[EntryDraft]:
-        heads = [*(head for head in earlier if head.seq and head.log_id in money_logs), *([current] if current else [])]
-        close = CloseBody(is_final, tuple(heads[-KNOWN_HEADS_MAX:]), current is not None, seen)
+        newest = [current] if current is not None and current.seq else []
+        heads = [*(head for head in earlier if head.seq and head.log_id in money_logs), *newest]
+        close = CloseBody(is_final, tuple(heads[-KNOWN_HEADS_MAX:]), bool(newest), seen)
         ends = [EntryDraft(Lane.CONTROL, Kind.END, body.encode()) for body in end_bodies(current, unfinished)]
         return [EntryDraft(Lane.CONTROL, Kind.CLOSE, close.encode()), *ends]
 

@@ -202,6 +202,18 @@ def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, t
             assert not [line for line in program.seen if line["event"] == "parted"]
 
 
+def is_in_sync(network):
+    return any(peer.in_step for peer in network.device.node.status(trio.current_time()).peers)
+
+
+def task_names(task=None):
+    task = task or trio.lowlevel.current_root_task()
+    yield task.name
+    for nursery in task.child_nurseries:
+        for child in nursery.child_tasks:
+            yield from task_names(child)
+
+
 def resources():
     gc.collect()
     return {
@@ -215,7 +227,8 @@ def resources():
 @pytest.mark.full
 async def test_zone_changes_and_reconnects_leak_nothing(bars):
     async with running(bars[1].directory) as hub, running(bars[0].directory, hub, mdns=True) as bar:
-        await until(lambda: bar.device.node.links and resources()["threads"])
+        # The baseline must not be taken while either end is still starting its tasks.
+        await until(lambda: is_in_sync(hub) and is_in_sync(bar) and any("_announce" in name for name in task_names()))
         before = resources()
         for _ in range(5):
             await bar.move("north")

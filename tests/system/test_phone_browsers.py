@@ -13,7 +13,7 @@ __all__ = ["bars", "phone"]
 pytestmark = pytest.mark.full
 
 FILL_STORAGE = """(async () => {
-  for (const size of [400000, 60000, 8000, 1000]) {
+  for (const size of [400000, 60000, 8000, 1000, 100]) {
     const noise = () => Uint8Array.from({ length: size }, () => Math.random() * 256);
     while (await tryWrite(table => table('about').put(noise(), ['filler', Math.random()])));
   }
@@ -91,9 +91,12 @@ def test_full_phone_says_so_and_still_delivers(engine, open_page, bars, phone, t
     until_carrying(page, "20.00")
     if engine == "chromium":
         page.call("Storage.overrideQuotaForOrigin", origin=PAGE.rstrip("/"), quotaSize=1)
-    page.run(FILL_STORAGE)
-    north.pay("sale 6.50")
-    until_carrying(page, "26.50")
+    for sales in range(1, 10):  # Firefox may regain some room, when it trims its database's write-ahead log.
+        page.run(FILL_STORAGE)
+        north.pay("sale 1.00")
+        until_carrying(page, f"{20 + sales}.00")
+        if "This phone is full" in remarks(page):
+            break
     assert "This phone is full" in remarks(page)
     page.picture(tmp_path / "full.png")
     phone.walk("south")
