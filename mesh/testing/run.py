@@ -13,6 +13,7 @@ from typing import Final
 from mesh.testing.adversaries import add_adversaries
 from mesh.testing.invariants.checks import Violation, check_invariants, count_open_taps
 from mesh.testing.invariants.liveness import LivenessProbe
+from mesh.testing.invariants.nights import NightProbe
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.faults import FaultInjector
 from mesh.testing.venue_sim.operator_actions import SimOperator
@@ -21,6 +22,7 @@ from mesh.testing.venue_sim.world import World
 from reader.tap.events import TapNotice
 
 CONVERGENCE_POLL_S: Final = 1.0
+ACKNOWLEDGEMENT_WAIT_S: Final = 20.0
 UNREPORTED_CHARGES_KEY: Final = "card_charged_unheard"
 """Counter of late bank card charges that a register missed because it lost power."""
 OPENING_DELAY_S: Final = 5.0
@@ -84,6 +86,7 @@ def play(
         FaultInjector(world, crowd).schedule()
         operator = SimOperator(world, crowd)
         operator.schedule()
+        nights = NightProbe(world) if scenario.nights else None
         _advance(world, scenario.duration_s, progress)
         _advance_until(world, lambda: not operator.pending, scenario.settle_s, progress)
         crowd.stop_orders()
@@ -92,6 +95,8 @@ def play(
         world.converged_at = _wait_for_convergence(world, progress)
         if scenario.liveness_s:
             _probe_liveness(world, crowd, progress)
+        if nights is not None:
+            _close_last_night(world, nights, progress)
         after(world)
         return collect_result(world)
 
@@ -121,6 +126,18 @@ def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World
     probe.stop()
     if _wait_for_convergence(world, progress) is None:
         world.converged_at = None
+
+
+def _close_last_night(world: World, probe: NightProbe, progress: Callable[[float, World], None] | None) -> None:
+    """Close the bars until every device reports all nights as complete. A bar that missed a night closes twice."""
+    for _ in range(2 * world.scenario.nights):
+        probe.close_everything()
+        if _wait_for_convergence(world, progress) is None:
+            world.converged_at = None
+        _advance_until(world, lambda: not any(probe.problems()), ACKNOWLEDGEMENT_WAIT_S, progress)
+        if not any(probe.problems()):
+            return
+    world.truth.false_verdicts.update(probe.problems())
 
 
 def _wait_for_convergence(world: World, progress: Callable[[float, World], None] | None) -> float | None:

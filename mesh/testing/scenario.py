@@ -277,6 +277,8 @@ class Scenario:
     """The number of action kinds that each seed draws; 0 for all. A later action can mask an earlier one's damage."""
     liveness_s: float = 0.0
     """The time bound of the liveness check (:mod:`mesh.testing.invariants.liveness`); 0 disables the check."""
+    nights: int = 0
+    """The number of nights into which the bars divide the run (:mod:`mesh.testing.invariants.nights`)."""
 
     @property
     def devices(self) -> int:
@@ -357,6 +359,8 @@ def _check_actions(scenario: Scenario) -> None:
     _check_kinds("action", scenario.actions, [action.value for action in OperatorAction])
     if scenario.liveness_s and not any(zone.gateways for zone in scenario.zones):
         raise BadScenario("liveness_s needs a gateway in some zone: without one no sale settles")
+    if scenario.nights and not any(zone.gateways for zone in scenario.zones):
+        raise BadScenario("nights needs a gateway in some zone: without one no night becomes complete")
     for action in LEDGER_ACTIONS:
         if scenario.actions.get(action.value) and Fault.SETTLEMENT_POWER_CUT.value in scenario.faults:
             raise BadScenario(

@@ -51,6 +51,7 @@ class Invariant(Enum):
     LIMITS_KEPT = "limits-kept"
     REGISTERS_AGREE = "registers-agree"
     LIVENESS = "liveness"
+    NIGHT_COMPLETE = "night-complete"
 
 
 @dataclass(frozen=True, slots=True)
@@ -428,6 +429,7 @@ CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
     Invariant.LIMITS_KEPT: _check_offline_limits,
     Invariant.REGISTERS_AGREE: check_registers,
     Invariant.LIVENESS: _check_liveness,
+    Invariant.NIGHT_COMPLETE: lambda world: iter(sorted(world.truth.false_verdicts)),
 }
 
 

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 
 from mesh.core.kinds import Lane, Role
-from mesh.views.night.holdings import Holdings
+from mesh.views.night.holdings import LogExtents
 from mesh.views.night.nights import DeviceNight, Night
 from mesh.views.night.report import DeviceState
 
@@ -37,7 +37,7 @@ class NightProgress:
         return bool(self.devices) and all(device.is_complete for device in self.devices)
 
 
-def measure_nights(holdings: Holdings, nights: Sequence[Night], active: Container[int] = ()) -> list[NightProgress]:
+def measure_nights(holdings: LogExtents, nights: Sequence[Night], active: Container[int] = ()) -> list[NightProgress]:
     """Compare each night of :func:`~mesh.views.night.nights.find_nights` with the stored and settled entries."""
     revoked = holdings.views.trust.revocations
     has_ledger = any(Role.SETTLEMENT in one.roles and one.serial not in revoked for one in holdings.views.devices.all())
@@ -55,7 +55,7 @@ def measure_nights(holdings: Holdings, nights: Sequence[Night], active: Containe
 
 
 def _measure(
-    holdings: Holdings, part: DeviceNight, excused: set[bytes], active: Container[int], *, has_ledger: bool
+    holdings: LogExtents, part: DeviceNight, excused: set[bytes], active: Container[int], *, has_ledger: bool
 ) -> DeviceProgress:
     """`excused` collects the device's logs that a write-off has given up, for the following nights."""
     serial, trust = part.device.serial, holdings.views.trust
@@ -82,11 +82,11 @@ def _measure(
     return DeviceProgress(part, state, missing, unsettled, unaccounted)
 
 
-def _cutoffs(holdings: Holdings, part: DeviceNight) -> Iterator[tuple[bytes, int]]:
+def _cutoffs(holdings: LogExtents, part: DeviceNight) -> Iterator[tuple[bytes, int]]:
     """Yield the last trusted seq of the money logs of a device that was revoked before it closed."""
     statements = () if part.close else holdings.views.trust.revocations.holding(part.device.serial)
     for log_id, position in (item for statement in statements for item in statement.cut.items()):
-        genesis = holdings.geneses.get(log_id)
+        genesis = holdings.views.closes.geneses.get(log_id)
         if genesis is None or genesis.lane is Lane.MONEY:
             yield log_id, position.seq
 

@@ -10,15 +10,25 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.views.device_views import DeviceViews
 
 
-class Holdings(Protocol):
+class LogExtents(Protocol):
+    """The part of :class:`Holdings` that decides whether a night is complete."""
+
+    @property
+    def views(self) -> DeviceViews: ...
+
+    def held_seq(self, log_id: bytes) -> int:
+        """Return the last seq up to which the log is stored without a gap, or -1."""
+
+    def settled_seq(self, log_id: bytes) -> int:
+        """Return the last seq that the ledger is known to have, or -1."""
+
+
+class Holdings(LogExtents, Protocol):
     """A read-only snapshot. A query must not read more than the recent end of a log, so that its cost stays small."""
 
     @property
     def certificate(self) -> DeviceCertificate:
         """The device that holds these logs."""
-
-    @property
-    def views(self) -> DeviceViews: ...
 
     @property
     def geneses(self) -> Mapping[bytes, Genesis]:
@@ -27,12 +37,6 @@ class Holdings(Protocol):
     @property
     def last_ms(self) -> Mapping[bytes, int]:
         """The time of each log's newest entry, by its author's clock."""
-
-    def held_seq(self, log_id: bytes) -> int:
-        """Return the last seq up to which the log is stored without a gap, or -1."""
-
-    def settled_seq(self, log_id: bytes) -> int:
-        """Return the last seq that the ledger is known to have, or -1."""
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
