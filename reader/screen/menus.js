@@ -51,7 +51,10 @@ export function more(app) {
     entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in")),
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
     entry(TEXTS.drawer.count, amount(TEXTS.ask.count, TEXTS.ok, "count")),
-  ] : [entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float"))]);
+  ] : [
+    entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
+    entry(TEXTS.night.close, () => desk.menu(TEXTS.night.ask, () => [entry(TEXTS.night.confirm, commandAction("close"))], { wide: true })),
+  ]);
 
   const wristbands = () => [
     entry(TEXTS.wristbands.refund, amountOrderAction(TEXTS.ask.refund, TEXTS.wristbands.refund, "refund")),

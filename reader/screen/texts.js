@@ -80,6 +80,7 @@ export const TEXTS = {
     takeOut: _("Take out"),
     count: _("Count and close"),
   },
+  night: { close: _("Close the night"), ask: _("Later sales belong to the next night"), confirm: _("Yes, close the night") },
   wristbands: {
     refund: _("Give money back"),
     payout: _("Pay all out in cash"),

@@ -308,6 +308,10 @@ def order_was_served_that_no_log_has(world: World) -> None:
     world.truth.drawers[seller(world).name].served[bytes(16)] = 650
 
 
+def night_was_reported_complete_too_early(world: World) -> None:
+    world.truth.false_verdicts.add("a gateway reported night 1 as complete, but lacked a sale")
+
+
 def new_sale_was_never_acknowledged(world: World) -> None:
     """tests/sim/test_liveness.py makes the product stall at each step."""
     world.truth.stalled.append(f"{seller(world).name} has no acknowledgement of its new sale")
@@ -349,6 +353,7 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (card_was_charged_and_nobody_told, {Invariant.REGISTERS_AGREE}),
     (order_was_served_that_no_log_has, {Invariant.REGISTERS_AGREE}),
     (new_sale_was_never_acknowledged, {Invariant.LIVENESS}),
+    (night_was_reported_complete_too_early, {Invariant.NIGHT_COMPLETE}),
 ]
 
 

@@ -1,0 +1,38 @@
+"""The night verdict in the venue simulator, and proof that its check notices a verdict that is too eager."""
+
+import pytest
+
+from mesh.testing.command.packaged import find_scenario
+from mesh.testing.invariants import nights
+from mesh.testing.invariants.checks import Invariant
+from mesh.testing.run import play
+from mesh.testing.sweep import replay_command
+from mesh.views.night.completeness import DeviceProgress
+from mesh.views.night.report import DeviceState
+
+SCENARIO = find_scenario("three-nights")
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 21))])
+def test_complete_is_never_reported_while_a_sale_is_missing(seed):
+    result = play(SCENARIO, seed)
+    assert result.violations == (), replay_command(SCENARIO.name, seed)
+    assert result.fired["close"] and result.fired["clean_restart"]
+
+
+def false_verdicts():
+    results = (play(SCENARIO, seed) for seed in range(1, 6))
+    found = (one for result in results for one in result.violations if one.check is Invariant.NIGHT_COMPLETE)
+    return next(found).sentence
+
+
+@pytest.mark.full
+def test_check_notices_a_verdict_that_ignores_the_ledger(monkeypatch):
+    monkeypatch.setattr(nights._ProcessLogs, "settled_seq", nights._ProcessLogs.held_seq)
+    assert "the ledger lacked a sale" in false_verdicts()
+
+
+@pytest.mark.full
+def test_check_notices_a_verdict_that_ignores_silent_bars(monkeypatch):
+    monkeypatch.setattr(DeviceProgress, "is_complete", property(lambda one: one.state is not DeviceState.ACTIVE))
+    assert "as complete" in false_verdicts()
