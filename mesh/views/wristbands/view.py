@@ -425,12 +425,12 @@ class WristbandsView:
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
 
     def _invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
-        return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self._is_aborted(txn))
+        return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self.is_aborted(txn))
 
     def _is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef) -> bool:
         return not self.trust.counts(self._logs[entry.log].log_id, entry.seq, entry.entry_id)
 
-    def _is_aborted(self, txn: Transaction) -> bool:
+    def is_aborted(self, txn: Transaction) -> bool:
         return self._has_abort(txn.tap_id, txn)
 
     def _is_claim_valid(self, claim: ReimbursementClaim) -> bool:
