@@ -57,8 +57,8 @@ class OpenLogs:
         if slot in self.heads:
             return
         heads = self.heads
-        if slot == ACKNOWLEDGEMENTS and Lane.CONTROL in heads:
-            # A genesis that lists an END entry marks a restart, and acknowledgements still arrive during a shutdown.
+        if slot in {ACKNOWLEDGEMENTS, Lane.TELEMETRY} and Lane.CONTROL in heads:
+            # A genesis that lists an END entry marks a restart, but acknowledgements and heartbeats follow a close.
             heads = heads | {Lane.CONTROL: self._geneses[Lane.CONTROL]}
         known = [*self.earlier, *heads.values()]
         log_ids = [head.log_id for head in known]

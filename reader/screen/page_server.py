@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import errno
 import json
-import secrets
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import aclosing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from hmac import compare_digest
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final, Protocol
@@ -30,8 +28,9 @@ from mesh import limits
 from mesh.errors import LocalError
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_listeners
-from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.shell.system.files import write_new_file
 from mesh.shell.system.output import log_to_stderr
+from mesh.web.access import is_same_token, load_or_create_token
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, ProtocolSwitch, Request, Response, serve_connection
 from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
@@ -44,7 +43,6 @@ from reader.screen.tablets import AdmittedBrowser, TabletEndpoint
 LOOPBACK: Final = "127.0.0.1"
 KEY_FILE: Final = "screen.key"
 LAUNCH_FILE: Final = "screen.html"
-KEY_BYTES: Final = 16
 WRONG_KEY: Final = 4403
 """Private WebSocket close codes (RFC 6455, 7.4.2), which the page turns into messages."""
 ANOTHER_VIEWER: Final = 4409
@@ -94,7 +92,7 @@ class LoopbackEndpoint:
         return frozenset({f"{LOOPBACK}:{self.port}", f"localhost:{self.port}"})
 
     def accepts(self, key: str) -> bool:
-        return compare_digest(key.encode("utf-8"), self.key.encode("ascii"))
+        return is_same_token(key, self.key)
 
     async def admit(self, key: str) -> AdmittedBrowser | None:
         return AdmittedBrowser() if self.accepts(key) else None
@@ -113,7 +111,7 @@ async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint
 
     The key survives restarts, so that an open page can reconnect. Raise `LocalError` if the port is unavailable.
     """
-    key = _load_or_create_key(directory / KEY_FILE)
+    key = load_or_create_token(directory / KEY_FILE, "the screen key")
     try:
         listeners, bound_port = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
     except OSError as error:
@@ -128,12 +126,6 @@ async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint
         launch.unlink(missing_ok=True)
         write_new_file(launch, text, private=True)
     return endpoint
-
-
-def _load_or_create_key(path: Path) -> str:
-    if not path.exists():
-        write_new_file(path, secrets.token_urlsafe(KEY_BYTES).encode("ascii"), private=True)
-    return read_private_file(path, bytes_max=64, meaning="the screen key").decode("ascii", "replace").strip()
 
 
 class PageServer:

@@ -16,24 +16,16 @@ stores only a digest of each tablet's key.
 from __future__ import annotations
 
 import hashlib
-import ipaddress
-import secrets
-import ssl
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from hmac import compare_digest
 from pathlib import Path
 from typing import Final
 
 import trio
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from cryptography.x509.oid import NameOID
 
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
@@ -41,12 +33,11 @@ from mesh.shell.net.listeners import open_listeners
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_private_file, write_new_file
 from mesh.shell.system.output import log_to_stderr
+from mesh.web.access import is_same_token, new_token
 from mesh.web.qr import qr_svg
+from mesh.web.tls import self_signed_context
 
 CERTIFICATE_FILE: Final = "tablets.pem"
-CERTIFICATE_DAYS: Final = 397
-"""Some browsers reject certificates with a longer validity."""
-KEY_BYTES: Final = 16
 _EVERY_ADDRESS: Final = frozenset({"0.0.0.0", "::", ""})
 
 
@@ -89,7 +80,7 @@ class TabletEndpoint:
         """Return an SVG QR code that pairs one tablet, invalidating the previous code."""
         if len(self._tablets) >= SCREEN_TABLETS_MAX:
             raise LocalError(f"{SCREEN_TABLETS_MAX} tablets are already paired: unpair one first")
-        secret = secrets.token_urlsafe(KEY_BYTES)
+        secret = new_token()
         self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX
         return qr_svg(f"{self._address}#{secret}")
 
@@ -102,12 +93,12 @@ class TabletEndpoint:
             return AdmittedBrowser(known.number)
         if (
             self._invitation is None
-            or not _matches(key, self._invitation[0])
+            or not is_same_token(key, self._invitation[0])
             or trio.current_time() > self._invitation[1]
         ):
             return None
         self._invitation = None
-        number, new_key = max(self._tablets, default=0) + 1, secrets.token_urlsafe(KEY_BYTES)
+        number, new_key = max(self._tablets, default=0) + 1, new_token()
         since = datetime.now(UTC).astimezone().strftime("%a %H:%M")
         self._tablets[number] = tablet = Tablet(number, _digest(new_key), since)
         stored = f"{tablet.digest.hex()} {since}".encode("ascii", "replace")
@@ -146,8 +137,7 @@ async def open_tablets(
             f"tablets cannot be served at {endpoint.host}:{endpoint.port} ({error}); nothing was started. Choose an "
             f"address of this machine and a free port with --tablets HOST:PORT"
         ) from error
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(_ensure_certificate(directory / CERTIFICATE_FILE, endpoint.host, name))
+    context = self_signed_context(directory / CERTIFICATE_FILE, endpoint.host, name)
     host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
     return TabletEndpoint(directory, secured, f"{host}:{port}")
@@ -165,39 +155,5 @@ def _load_tablets(directory: Path) -> Iterator[Tablet]:
             yield Tablet(int(path.stem.removeprefix("tablet-")), bytes.fromhex(digest), since)
 
 
-def _ensure_certificate(path: Path, host: str, name: str) -> Path:
-    """Create the certificate and key unless a suitable pair exists: reuse avoids a new browser warning."""
-    now = datetime.now(UTC)
-    try:
-        ipaddress.ip_address(host)
-        alternative: x509.GeneralName = x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        alternative = x509.DNSName(host)
-    if path.exists():
-        existing = x509.load_pem_x509_certificate(
-            read_private_file(path, bytes_max=8192, meaning="the certificate for tablets")
-        )
-        names = existing.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        if alternative in names and existing.not_valid_after_utc > now + timedelta(days=7):
-            return path
-        path.unlink()
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])])
-    certificate = (
-        x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number())
-        .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=CERTIFICATE_DAYS - 1))
-        .add_extension(x509.SubjectAlternativeName([alternative]), critical=False)
-        .sign(key, hashes.SHA256())
-    )
-    pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) + certificate.public_bytes(Encoding.PEM)
-    write_new_file(path, pem, private=True)
-    return path
-
-
 def _digest(key: str) -> bytes:
     return hashlib.sha256(key.encode("utf-8", "replace")).digest()
-
-
-def _matches(candidate: str, secret: str) -> bool:
-    return compare_digest(_digest(candidate), _digest(secret))
