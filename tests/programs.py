@@ -13,7 +13,8 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -203,6 +204,13 @@ def run_ok(command: str, *arguments: str | Path, tree: Path = TREE) -> str:
     result = run(command, *arguments, tree=tree)
     assert result.returncode == 0, result.stdout + result.stderr
     return result.stdout
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    """Repeat a check that runs a command, until it holds."""
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline, "the condition did not come to hold"
 
 
 def unwrap(text: str) -> str:

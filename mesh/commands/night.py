@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,7 @@ from mesh.shell.office.write_off import write_off_device
 from mesh.shell.service.night import read_night
 
 EXIT_INCOMPLETE: Final = 1
+WAIT_POLL_S: Final = 1.0
 
 
 class _NightGroup(click.Group):
@@ -49,9 +51,12 @@ def night() -> None:
 @click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
 @click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR.")
 @click.option("--night", "number", type=click.IntRange(1), help="Number of the night [default: the current one].")
+@click.option("--wait", type=click.IntRange(0), default=0, help="Seconds to wait for the night to become complete.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.pass_context
-def show(context: click.Context, place: Path | None, directory: Path | None, number: int | None, as_json: bool) -> None:
+def show(
+    context: click.Context, place: Path | None, directory: Path | None, number: int | None, wait: int, as_json: bool
+) -> None:
     """Show which bars have closed, what is missing, and what to do.
 
     Read-only. It works on any device, running or stopped, from the entries that the device holds.
@@ -64,7 +69,9 @@ def show(context: click.Context, place: Path | None, directory: Path | None, num
       tapmesh night show --dir ./settlement --night 1 --json
     """
     with exit_on_error():
-        report = read_night(resolve_device_directory(place, directory), number)
+        path, deadline = resolve_device_directory(place, directory), time.monotonic() + wait
+        while not (report := read_night(path, number)).is_complete and time.monotonic() < deadline:
+            time.sleep(WAIT_POLL_S)
     if as_json:
         print_json(asdict(report))
     else:

@@ -20,7 +20,7 @@ from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import print_registry_update, read_config, sync_registry
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
-from mesh.core.kinds import Operation
+from mesh.core.kinds import SELLING, Operation
 from mesh.entries.transaction import Transaction
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.shell.devices.key_distribution import KeyRotation
@@ -122,6 +122,8 @@ def retire_command(name: str, venue: Path) -> None:
         "join code is void."
     )
     echo(f"Next: tapmesh venue enrol --from readers.csv --venue {venue}, with {certificate.name!r} still on the list.")
+    if certificate.roles & SELLING:
+        echo(f"If it has not closed its night: tapmesh night write-off '{certificate.fingerprint}' --venue {venue}")
     echo(f"If the old device reappears, revoke it by fingerprint: tapmesh venue revoke '{certificate.fingerprint}'.")
 
 

@@ -1,0 +1,124 @@
+"""`tapmesh night` with real readers, a gateway and a ledger, over two nights."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+
+from tests.programs import eventually, run, run_ok
+from tests.released import unpack
+from tests.system.commands import TAPMESH
+from tests.system.deployment import (
+    HOST,
+    Reader,
+    create_office,
+    enrol,
+    load_bootstrap_bundle,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+)
+
+OFFLINE = ("--no-mdns", "--interface", HOST)
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+def night(directory, *options):
+    result = run(TAPMESH, "night", "--dir", directory, "--json", *options)
+    report = json.loads(result.stdout or pytest.fail(result.stderr))
+    assert result.returncode == (0 if report["is_complete"] else 1)
+    return report
+
+
+def states(report):
+    return {device["name"]: device["state"] for device in report["devices"]}
+
+
+def sell(bar, amount):
+    bar.request("float 100")
+    bar.request(f"sale {amount}")
+    bar.request("cash", "paid")
+
+
+def count_and_close(bar, counted):
+    bar.request(f"count {counted}", "report")
+    bar.request("close", "closed")
+
+
+@pytest.mark.full
+def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    ledger, gate = enrol(office, "Ledger", "settlement"), enrol(office, "Gate", "gateway")
+    a, b, spare = (Reader(enrol(office, name, "reader"), stack) for name in ("Bar A", "Bar B", "Spare"))
+    load_bootstrap_bundle(office, gate, a.directory, b.directory, spare.directory)
+    gateway = stack.enter_context(start_gateway(gate, port_of(stack.enter_context(start_settlement(ledger)))))
+    peer = peer_option(gateway)
+    for bar in (a, b):
+        bar.start(peer, nfc=False)
+        sell(bar, "5")
+    assert "count the drawer first" in a.request("close", "refused")["reason"]
+
+    a.program.quit()
+    a.start(peer, nfc=False)
+    a.request("sale 2")
+    a.request("cash", "paid")
+    eventually(lambda: states(night(b.directory)) == {"Bar A": "active", "Bar B": "active", "Spare": "silent"})
+    count_and_close(b, "105")
+    count_and_close(a, "107")
+    eventually(lambda: night(gate)["verdict"] == "2 of 3 bars are in")
+    assert "night write-off Spare --tonight" in run(TAPMESH, "night", gate).stdout
+    assert "for night 1" in run_ok(
+        TAPMESH, "night", "write-off", "Spare", "--tonight", "--venue", office, *OFFLINE, peer
+    )
+    eventually(lambda: night(gate)["is_complete"])
+
+    sell(a, "3")
+    b.program.kill()
+    eventually(lambda: night(gate)["night"] == 2)
+    assert night(gate, "--night", "1")["is_complete"], "a close is durable"
+    count_and_close(a, "103")
+    run_ok(TAPMESH, "night", "write-off", "Spare", "--venue", office, "--reason", "stolen", *OFFLINE, peer)
+    eventually(lambda: states(night(gate)) == {"Bar A": "closed", "Bar B": "silent", "Spare": "written_off"})
+    for number, flags in (("1", ()), ("2", ("--incomplete",))):
+        run_ok(TAPMESH, "night", "close", "--dir", gate, "--out", tmp_path / f"night-{number}", *flags)
+    b.start(peer, nfc=False).until("closed")
+    for directory in (gate, b.directory, ledger):
+        assert night(directory, "--night", "2", "--wait", "40")["verdict"] == "Night 2 is complete"
+    gateway.quit()
+    assert night(gate)["is_complete"]
+
+
+@pytest.mark.full
+def test_shutdown_of_a_released_reader_closes_its_night(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    old = Reader(enrol(office, "Old", "reader"), stack, unpack("c69db43a", tmp_path / "release"))
+    new = Reader(enrol(office, "New", "reader"), stack)
+    old.start(peer_option(new.start(nfc=False)), nfc=False)
+    sell(old, "5")
+    eventually(lambda: states(night(new.directory))["Old"] == "active")
+    new.request("close", "closed")
+    eventually(lambda: states(night(old.directory))["New"] == "closed")
+    old.program.quit()
+    eventually(lambda: night(new.directory)["is_complete"])
+
+
+def test_bad_requests_name_their_cause(tmp_path):
+    office = create_office(tmp_path / "event")
+    gate = enrol(office, "Gate", "gateway")
+    assert night(gate)["verdict"] == "No bar is known here"
+    for arguments, cause in (
+        ((), "no device directory"),
+        ((tmp_path,), "no enrolled device"),
+        ((gate, "--night", "2"), "night 2 has not begun"),
+        (("write-off", "Gate", "--venue", office, *OFFLINE), "no reader or till"),
+        (("write-off", "Bar Z", "--venue", office, *OFFLINE), "no device named"),
+        (("write-off", "Gate", "--venue", office, "--reason", "a\nb", *OFFLINE), "one line"),
+    ):
+        result = run(TAPMESH, "night", *arguments)
+        assert (result.returncode, cause in " ".join(result.stderr.split())) == (2, True), result.stderr
