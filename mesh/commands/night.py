@@ -21,7 +21,7 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.office.write_off import write_off_device
 from mesh.shell.service.night import read_night
 
-EXIT_INCOMPLETE: Final = 1
+EXIT_INCOMPLETE: Final = 6
 WAIT_POLL_S: Final = 1.0
 
 
@@ -61,7 +61,7 @@ def show(
 
     Read-only. It works on any device, running or stopped, from the entries that the device holds.
 
-    Exit code: 0 if the night is complete, 1 if it is not, 2 to 4 on error.
+    Exit code: 0 if the night is complete, 6 if it is not, 2 to 4 on error.
 
     \b
     Examples:

@@ -32,7 +32,7 @@ def stack():
 def night(directory, *options):
     result = run(TAPMESH, "night", "--dir", directory, "--json", *options)
     report = json.loads(result.stdout or pytest.fail(result.stderr))
-    assert result.returncode == (0 if report["is_complete"] else 1)
+    assert result.returncode == (0 if report["is_complete"] else 6)
     return report
 
 
