@@ -39,6 +39,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "doctor": "Check that this device is ready, and explain what is not.",
         "status": "Show peers, replication progress and unreplicated sales.",
         "night": "Show whether everything is in, and close the night.",
+        "dashboard": "Serve a live web page of devices, money and problems.",
         "latency": "Show tap latency by reader and by stage.",
     },
     "Auditors and developers": {

@@ -35,6 +35,7 @@ def _settings(name: str, section: str) -> dict[str, list[str]]:
 def test_there_is_a_unit_for_each_program_that_runs_all_night() -> None:
     assert SERVICES == [
         "tapmesh-courier.service",
+        "tapmesh-dashboard@.service",
         "tapmesh-fiscal.service",
         "tapmesh-gateway.service",
         "tapmesh-reader@.service",
@@ -72,11 +73,11 @@ def test_unit_runs_a_valid_command_in_its_state_directory(name: str) -> None:
     (line,) = service["ExecStart"]
     program, *words = shlex.split(line.replace("%i", "bar-a"))
     assert program == COMMAND
-    group = main.get_command(click.Context(main), words[0])
-    assert isinstance(group, click.Group)
-    command = group.get_command(click.Context(group), words[1])
+    command = main
+    while isinstance(command, click.Group):
+        command = command.get_command(click.Context(command), words.pop(0))
     assert command is not None
-    given = command.make_parser(click.Context(command)).parse_args(words[2:])[0]
+    given = command.make_parser(click.Context(command)).parse_args(words)[0]
     assert str(given["directory"]) == f"/var/lib/{service['StateDirectory'][0].replace('%i', 'bar-a')}"
 
 

@@ -1,0 +1,106 @@
+"""The dashboard's content: the verdict, the money and the problems, followed by the other sections.
+
+Elements that a viewer can open have an `id`, by which the browser keeps them open across updates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from mesh.dashboard import sections
+from mesh.dashboard.text import amount, clock, count, name_list
+from mesh.dashboard.zone_map import render_map
+from mesh.dashboard.zones import group_by_zone
+from mesh.views.night.report import NightReport, Problem, Severity
+from mesh.web.markup import Content, Markup, render, tag
+
+UNGROUPED_PROBLEMS_MAX: Final = 8
+"""About one screen. Beyond that, problems of one kind are folded under the worst of them."""
+_SIGNS: Final = {
+    "green": ("M50 2a48 48 0 1 0 .01 0z", "M28 52 44 68 73 35"),
+    "amber": ("M50 4 99 94H1z", "M50 38v25M50 78v1"),
+    "plain": ("M50 2a48 48 0 1 0 .01 0z", "M50 25v27l17 11"),
+}
+
+
+def render_page(report: NightReport) -> str:
+    zones = group_by_zone(report)
+    first = _problems(report), sections.cases(report), sections.devices(report, zones), sections.losses(report)
+    second = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
+    main = tag("main", _money(report), tag("div.column", first, sections.drawers(report)), tag("div.column", second))
+    return render([_verdict(report), main])
+
+
+def _verdict(report: NightReport) -> Markup:
+    light = "green" if report.is_complete else "amber" if report.problems else "plain"
+    shape, mark = _SIGNS[light]
+    sign = tag("svg.sign", tag("path", stroke="none", d=shape), tag("path", fill="none", d=mark), viewBox="0 0 100 100")
+    state = "complete" if report.is_complete else "provisional"
+    place = f"{report.venue}, night {report.night}: {state}, as seen by {report.observer.name}."
+    summary = tag("p", tag("b", " ".join(_summary(report))), " ", tag("span", place))
+    return tag("header.band", sign, tag("h1", report.verdict), summary, id="verdict", data_light=light)
+
+
+def _summary(report: NightReport) -> Iterator[str]:
+    if report.problems:
+        yield f"{count(len(report.problems), 'problem')}."
+    if missing_minor := sum(device.money.missing_minor for device in report.devices):
+        yield f"At least {report.currency} {amount(report, missing_minor)} has not arrived here."
+    if not report.observer.is_running:
+        newest_ms = report.observer.newest_ms
+        since = "" if newest_ms is None else f"; its newest entry is from {clock(report, newest_ms)}"
+        yield f"{report.observer.name} is not running{since}."
+
+
+def _money(report: NightReport) -> Markup:
+    money = report.money
+    pending = {
+        "at bars only": money.at_bars_minor,
+        "on phones": money.on_phones_minor,
+        "at the gateway": money.at_gateway_minor,
+    }
+    places = {"on wristbands": money.on_wristbands_minor, **pending, "in the ledger": money.in_ledger_minor}
+    is_blocked = any(problem.severity is Severity.BLOCKING for problem in report.problems)
+    steps = (
+        tag("li.pending" if is_blocked and pending.get(place) else "li", tag("b", amount(report, minor)), " ", place)
+        for place, minor in places.items()
+    )
+    settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
+    bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Share in the ledger")
+    title = f"Where the money is, {report.currency}"
+    return sections.section("money", title, tag("ol.way", steps), bar if settled_minor or pending_minor else None)
+
+
+def _problems(report: NightReport) -> Markup:
+    groups = _group_problems(report.problems)
+    items = [tag(f"li.{group[0].severity}", _problem(report, group[0]), _folded(report, group[1:])) for group in groups]
+    return sections.section(
+        "problems", "Problems, worst first", tag("ol", items) if items else sections.note("No problem is known.")
+    )
+
+
+def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
+    if len(problems) <= UNGROUPED_PROBLEMS_MAX:
+        return [[problem] for problem in problems]
+    groups: dict[tuple[Severity, str], list[Problem]] = {}
+    for problem in problems:
+        groups.setdefault((problem.severity, problem.code), []).append(problem)
+    return list(groups.values())
+
+
+def _problem(report: NightReport, problem: Problem) -> Content:
+    before, subject, after = problem.text.partition(problem.subject) if problem.subject else (problem.text, "", "")
+    if problem.subject and not subject:
+        before, subject, after = "", problem.subject, f": {problem.text}"
+    value = tag("data", amount(report, problem.amount_minor)) if problem.amount_minor else None
+    return tag("p.cause", before, tag("b", subject), after), tag("p.remedy", problem.remedy), value
+
+
+def _folded(report: NightReport, problems: Sequence[Problem]) -> Markup | None:
+    if not problems:
+        return None
+    summary = f"{len(problems):,} more of this kind: {name_list([problem.subject for problem in problems])}"
+    items = (tag("li", _problem(report, problem)) for problem in problems[: sections.ROWS_MAX])
+    identifier = f"more-{problems[0].severity}-{problems[0].code}"
+    return tag("details", tag("summary", summary), tag("ol", items), sections.omitted(problems), id=identifier)

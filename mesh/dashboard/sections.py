@@ -1,0 +1,177 @@
+"""The sections below the problems: double spends, devices, latency, gateways, couriers, drawers and losses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence, Sized
+from typing import Final, TypeVar
+
+from mesh.dashboard.text import amount, clock, count, name_list
+from mesh.dashboard.zones import Zone, count_states, lag_by_serial, lamp
+from mesh.views.night.report import Case, Courier, DeviceState, Drawer, Gateway, Loss, NightReport, SellingDevice
+from mesh.web.markup import Content, Markup, tag
+
+ROWS_MAX: Final = 300
+"""The length of any one list. `tapmesh night --json` has no limit."""
+_UNFOLDED_ROWS: Final = 4
+_UNFOLDED_DEVICES_MAX: Final = 12
+_Item = TypeVar("_Item")
+
+
+def section(identifier: str, title: str, *content: Content) -> Markup:
+    return tag("section", tag("h2", title), content, id=identifier)
+
+
+def note(text: str) -> Markup:
+    return tag("p.note", text)
+
+
+def omitted(items: Sized) -> Markup | None:
+    if len(items) <= ROWS_MAX:
+        return None
+    return note(f"{len(items) - ROWS_MAX:,} more are not shown; 'tapmesh night --json' lists all.")
+
+
+def _fold(identifier: str, items: Sequence[_Item], show: Callable[[Sequence[_Item]], Content]) -> Content:
+    """Show the first items, and the others on request."""
+    if len(items) <= _UNFOLDED_ROWS + 1:
+        return show(items)
+    summary = tag("summary", f"{len(items) - _UNFOLDED_ROWS:,} more")
+    rest = tag("details", summary, show(items[_UNFOLDED_ROWS:ROWS_MAX]), omitted(items), id=f"more-{identifier}")
+    return show(items[:_UNFOLDED_ROWS]), rest
+
+
+def _table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Markup:
+    head = tag("thead", tag("tr", (tag("th", heading) for heading in headings)))
+    return tag("table", head, tag("tbody", (tag("tr", (tag("td", cell) for cell in row)) for row in rows)))
+
+
+def cases(report: NightReport) -> Markup:
+    def card(case: Case) -> Markup:
+        state = tag("mark", "open") if case.resolution is None else tag("span", case.resolution.replace("_", " "))
+        at_risk = tag("data", f"{report.currency} {amount(report, case.at_risk_minor)} at risk")
+        taps = (
+            tag(
+                "li",
+                tag("b", tap.device),
+                tag("span", clock(report, tap.time_ms)),
+                tag("span", f"{tap.operation.replace('_', ' ')} {amount(report, tap.amount_minor)}"),
+            )
+            for tap in case.taps
+        )
+        title = tag("p", tag("b", f"Wristband {case.wristband}"), tag("span", f"case {case.id}"), state, at_risk)
+        return tag("article.case", title, tag("ul", taps))
+
+    ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -case.at_risk_minor))
+    content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None is known.")
+    return section("cases", "Double spends", content)
+
+
+def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
+    lags = lag_by_serial(report)
+    is_open = "" if len(report.devices) <= _UNFOLDED_DEVICES_MAX else None
+
+    def row(device: SellingDevice) -> Sequence[Content]:
+        action = None if device.action is None else tag("p.remedy", device.action)
+        return (
+            tag(f"span.lamp.{lamp(device)}", device.name),
+            (_device_state(report, device), action),
+            f"{lags[device.serial]:,}" if device.serial in lags else "–",
+            amount(report, device.money.unsettled_minor),
+        )
+
+    def zone_table(zone: Zone) -> Markup:
+        summary = tag("summary", tag("b", zone.name), " ", count_states(zone.devices))
+        table = _table(("Bar", "State", "Lag", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
+        return tag("details", summary, table, omitted(zone.devices), id=f"zone-{zone.name}", open=is_open)
+
+    tables = [zone_table(zone) for zone in zones if zone.devices]
+    return section("devices", "Bars", tables or note("No selling device is known."))
+
+
+def _device_state(report: NightReport, device: SellingDevice) -> str:
+    presence, parts = device.presence, [device.state.replace("_", " ").capitalize()]
+    if device.closed_ms is not None and device.state is DeviceState.CLOSED:
+        parts[0] += f" at {clock(report, device.closed_ms)}"
+    elif device.state is DeviceState.SILENT:
+        parts[0] = "Never heard" if presence.heard_ms is None else f"Silent since {clock(report, presence.heard_ms)}"
+    if device.money.missing_minor:
+        parts.append(f"at least {amount(report, device.money.missing_minor)} missing")
+    elif device.missing_entries:
+        parts.append(f"{count(device.missing_entries, 'entry', 'entries')} missing")
+    if presence.reached_by is not None and not presence.is_active and not device.is_complete:
+        parts.append(f"last reached by {presence.reached_by.name} at {clock(report, presence.reached_by.time_ms)}")
+    if device.has_later_sales:
+        parts.append("has sales in the next night")
+    return "; ".join(parts)
+
+
+def latency(report: NightReport) -> Markup:
+    taps = report.latency
+    if taps is None:
+        return section("latency", "Tap latency", note("No reader has reported its tap times yet."))
+    percentiles = {"p50": taps.p50_ms, "p90": taps.p90_ms, "p99": taps.p99_ms, "p99.9": taps.p999_ms}
+    rows = (
+        (tag("span", name), tag("progress", max=taps.p999_ms, value=ms), tag("data", f"{ms:,.0f} ms"))
+        for name, ms in percentiles.items()
+    )
+    footnote = note(f"{count(taps.taps, 'tap')}. The slowest reader is {taps.slowest_device}.")
+    return section("latency", "Tap latency", tag("div.percentiles", rows), footnote)
+
+
+def gateways(report: NightReport) -> Markup:
+    def row(gateway: Gateway) -> Sequence[Content]:
+        waiting = gateway.unforwarded_entries
+        return gateway.name, _gateway_state(report, gateway), "–" if waiting is None else f"{waiting:,}"
+
+    def table(some: Sequence[Gateway]) -> Markup:
+        return _table(("Gateway", "State", "Entries to go"), map(row, some))
+
+    ordered = sorted(report.gateways, key=lambda gateway: gateway.presence.is_active and gateway.uplink_up is True)
+    return section("gateways", "Gateways", _fold("gateways", ordered, table) if ordered else note("None is known."))
+
+
+def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
+    heard_ms, down_ms = gateway.presence.heard_ms, gateway.uplink_down_since_ms
+    if not gateway.presence.is_active:
+        return tag("mark", "Never heard" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
+    if gateway.uplink_up is False:
+        return tag("mark", "Uplink down" + ("" if down_ms is None else f" since {clock(report, down_ms)}"))
+    return "Uplink up" if gateway.uplink_up else "Uplink unknown"
+
+
+def couriers(report: NightReport) -> Markup | None:
+    def row(courier: Courier) -> Sequence[Content]:
+        seen = clock(report, courier.seen_ms) + (f" in {courier.zone}" if courier.zone else "")
+        return courier.name, name_list(courier.carrying_from) or "–", seen
+
+    def table(some: Sequence[Courier]) -> Markup:
+        return _table(("Courier", "Carries sales of", "Last seen"), map(row, some))
+
+    ordered = sorted(report.couriers, key=lambda courier: (not courier.carrying_from, -courier.seen_ms))
+    return section("couriers", "Couriers", _fold("couriers", ordered, table)) if ordered else None
+
+
+def drawers(report: NightReport) -> Markup | None:
+    def row(drawer: Drawer) -> Sequence[Content]:
+        difference = amount(report, drawer.difference_minor or 0)
+        return (
+            drawer.device if drawer.z is None else f"{drawer.device}, Z {drawer.z}",
+            amount(report, drawer.expected_minor),
+            "not yet" if drawer.counted_minor is None else amount(report, drawer.counted_minor),
+            "–" if drawer.difference_minor is None else tag("mark" if drawer.difference_minor else "span", difference),
+        )
+
+    def table(some: Sequence[Drawer]) -> Markup:
+        return _table(("Drawer", "Expected", "Counted", "Difference"), map(row, some))
+
+    ordered = sorted(report.drawers, key=lambda drawer: (-abs(drawer.difference_minor or 0), drawer.z is not None))
+    return section("drawers", f"Cash drawers, {report.currency}", _fold("drawers", ordered, table)) if ordered else None
+
+
+def losses(report: NightReport) -> Markup | None:
+    def table(some: Sequence[Loss]) -> Markup:
+        rows = ((loss.account.capitalize(), loss.text, amount(report, loss.amount_minor)) for loss in some)
+        return _table(("Account", "Reason", report.currency), rows)
+
+    ordered = sorted(report.losses, key=lambda loss: -abs(loss.amount_minor))
+    return section("losses", "Losses and suspense", _fold("losses", ordered, table)) if ordered else None

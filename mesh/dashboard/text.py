@@ -1,0 +1,42 @@
+"""Amounts, times and names as the dashboard shows them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.views.night.report import NightReport
+from mesh.views.night.wording import Wording
+
+_NAMES_MAX: Final = 5
+_THOUSANDS: Final = re.compile(r"(?<=\d)(?=(?:\d{3})+$)")
+
+
+def amount(report: NightReport, amount_minor: int) -> str:
+    """Format an amount without its currency, with a narrow space between thousands."""
+    digits = _wording(report).money(amount_minor).rpartition(" ")[2]
+    whole, point, decimals = digits.replace("-", "−").partition(".")
+    return _THOUSANDS.sub("\N{NARROW NO-BREAK SPACE}", whole) + point + decimals
+
+
+def clock(report: NightReport, time_ms: int) -> str:
+    return _wording(report).clock(time_ms)
+
+
+def _wording(report: NightReport) -> Wording:
+    return Wording(Currency(report.currency, report.exponent), report.unix_ms)
+
+
+def count(number: int, singular: str, plural: str = "") -> str:
+    return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
+
+
+def name_list(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMES_MAX]) + (", …" if len(names) > _NAMES_MAX else "")
+
+
+def natural_order(name: str) -> list[tuple[int, str]]:
+    """A sort key that puts "Bar 2" before "Bar 10"."""
+    return [(len(part) if part.isdecimal() else 0, part) for part in re.split(r"(\d+)", name.casefold())]

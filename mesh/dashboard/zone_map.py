@@ -1,0 +1,204 @@
+"""The map: zones in two columns below the ledger, each with its devices, their links and its couriers.
+
+Links between zones are merged into one line per pair. They run in the gap between the columns, as do the uplinks.
+"""
+
+from __future__ import annotations
+
+import math
+import unicodedata
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.dashboard.sections import note, section
+from mesh.dashboard.text import clock, count
+from mesh.dashboard.zones import Zone, lamp
+from mesh.views.night.report import Link, NightReport
+from mesh.web.markup import Content, Markup, tag
+
+_WIDTH: Final = 400
+_COLUMN_WIDTH: Final = 182
+_TOP: Final = 46
+_GAP: Final = 8
+_LINE: Final = 16
+_TITLE_HEIGHT: Final = 24
+_GRAPH_HEIGHT: Final = 100
+_GRAPH_MIDDLE: Final = _TITLE_HEIGHT + _GRAPH_HEIGHT / 2
+_LABEL_HEIGHT: Final = 20
+_LABELLED_NODES_MAX: Final = 8
+_COURIERS_MAX: Final = 2
+_LEGEND: Final = {"active": "active", "silent": "silent", "closing": "closed, not all in", "closed": "closed and in"}
+
+
+@dataclass(frozen=True, slots=True)
+class _Node:
+    name: str
+    style: str
+    x: float
+    y: float
+    width: float
+    height: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Box:
+    zone: Zone
+    x: float
+    y: float
+    width: float
+    height: float
+    nodes: Mapping[str, _Node]
+    """By serial number, relative to the box."""
+
+    @property
+    def port(self) -> tuple[float, float]:
+        """The point where lines from other zones end."""
+        return self.x or min(self.width, _WIDTH / 2), self.y + _GRAPH_MIDDLE
+
+
+def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
+    title = "Zones, links and couriers"
+    if not zones:
+        return section("map", title, note("No device is known."))
+    boxes = list(_lay_out(zones))
+    content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box) for box in boxes]
+    height = boxes[-1].y + boxes[-1].height + 1
+    picture = tag("svg.map", content, viewBox=f"-1 0 {_WIDTH + 2} {height}", role="img", aria_label=title)
+    legend = [tag(f"li.lamp.{style}", text) for style, text in _LEGEND.items()]
+    return section("map", title, picture, tag("ul.legend", legend, tag("li", "lag is in entries")))
+
+
+def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
+    y, width = _TOP, _WIDTH if len(zones) == 1 else _COLUMN_WIDTH
+    for index in range(0, len(zones), 2):
+        row = zones[index : index + 2]
+        courier_lines = max(min(len(zone.couriers), _COURIERS_MAX) * 2 for zone in row)
+        height = _TITLE_HEIGHT + _GRAPH_HEIGHT + (1 + courier_lines) * _LINE + _GAP
+        for column, zone in enumerate(row):
+            yield _Box(zone, column * (_WIDTH - width), y, width, height, dict(_place_nodes(zone, width)))
+        y += height + _GAP
+
+
+def _place_nodes(zone: Zone, width: float) -> Iterator[tuple[str, _Node]]:
+    """Place a few devices as labels in one or two columns, and many as dots on a ring."""
+    members = {
+        gateway.serial: (gateway.name, "gateway.active" if gateway.presence.is_active else "gateway.silent")
+        for gateway in zone.gateways
+    } | {device.serial: (device.name, lamp(device)) for device in zone.devices}
+    columns = 1 if len(members) <= 2 else 2
+    rows = math.ceil(len(members) / columns)
+    for index, (serial, (name, style)) in enumerate(members.items()):
+        if len(members) > _LABELLED_NODES_MAX:
+            angle, size = math.tau * index / len(members), max(4, min(14, 1.15 * width / len(members)))
+            x, y = (width / 2 - 18) * math.sin(angle), (12 - _GRAPH_HEIGHT / 2) * math.cos(angle)
+            yield serial, _Node(name, style, width / 2 + x, _GRAPH_MIDDLE + y, size, size)
+        else:
+            row, column = divmod(index, columns)
+            size = 0.8 * width if columns == 1 else 0.38 * width
+            x = width / 2 if columns == 1 else (8 + size / 2, width - 8 - size / 2)[column]
+            yield serial, _Node(name, style, x, _TITLE_HEIGHT + (row + 0.5) * _GRAPH_HEIGHT / rows, size, _LABEL_HEIGHT)
+
+
+def _box(report: NightReport, box: _Box) -> Markup:
+    nodes = box.nodes
+    links = [link for link in report.links if link.first in nodes or link.second in nodes]
+    lines = (
+        _line(link.lag_entries, _curve(nodes[link.first], nodes[link.second], box.width / 2))
+        for link in links
+        if link.first in nodes and link.second in nodes
+    )
+    silent = sum(node.style.endswith("silent") for node in nodes.values())
+    lag = max((link.lag_entries for link in links), default=None)
+    state = "no known link" if lag is None else f"lag {lag:,}" if lag else "in sync"
+    y = _TITLE_HEIGHT + _GRAPH_HEIGHT + _LINE - 4
+    return tag(
+        "g",
+        tag("rect.zone", width=box.width, height=box.height, rx=8),
+        _label("name", box.zone.name, box.width - 20, x=10, y=18),
+        lines,
+        map(_node, nodes.values()),
+        tag("text.warning" if lag else "text", state, x=10, y=y) if nodes else None,
+        tag("text.warning", f"{silent} silent", x=box.width - 10, y=y, text_anchor="end") if silent else None,
+        _couriers(report, box, y + _LINE + 2),
+        transform=f"translate({box.x} {box.y})",
+    )
+
+
+def _curve(first: _Node, second: _Node, middle: float) -> str:
+    """Bend a link towards the middle of its box, so that it does not pass behind other devices."""
+    x1, x2 = (node.x + max(-node.width / 2, min(node.width / 2, middle - node.x)) for node in (first, second))
+    return f"M{x1:.0f} {first.y:.0f}Q{middle:.0f} {(first.y + second.y) / 2:.0f} {x2:.0f} {second.y:.0f}"
+
+
+def _node(node: _Node) -> Markup:
+    title = tag("title", f"{node.name}: {node.style.replace('.', ', ').replace('_', ' ')}")
+    x, y = node.x - node.width / 2, node.y - node.height / 2
+    radius = 2 if node.style.startswith("gateway") else node.height / 2
+    shape = tag("rect", x=x, y=y, width=node.width, height=node.height, rx=radius)
+    if node.height < _LABEL_HEIGHT:
+        return tag(f"g.node.{node.style}", title, shape)
+    label = tag("text", _shorten(node.name, node.width - 4), x=node.x, y=node.y + 4, text_anchor="middle")
+    return tag(f"g.node.{node.style}", title, shape, label)
+
+
+def _couriers(report: NightReport, box: _Box, top: float) -> Iterator[Content]:
+    """Draw the couriers that were seen last. The table of couriers has them all."""
+    for index, courier in enumerate(box.zone.couriers[:_COURIERS_MAX]):
+        y, sources = top + 2 * index * _LINE, courier.carrying_from
+        load = f", carries {count(len(sources), 'bar')}" if sources else ""
+        yield tag("rect.phone", x=11, y=y - 8, width=12, height=21, rx=3)
+        yield _label("courier", courier.name, box.width - 36, x=30, y=y)
+        yield _label("", f"{clock(report, courier.seen_ms)}{load}", box.width - 32, x=30, y=y + _LINE - 2)
+
+
+def _zone_links(links: Sequence[Link], boxes: Sequence[_Box]) -> Iterator[Markup]:
+    index_of = {serial: index for index, box in enumerate(boxes) for serial in box.nodes}
+    lags: dict[tuple[int, int], int] = {}
+    for link in links:
+        first, second = sorted((index_of.get(link.first, -1), index_of.get(link.second, -1)))
+        if -1 < first < second:
+            lags[first, second] = max(lags.get((first, second), 0), link.lag_entries)
+    for (first, second), lag in sorted(lags.items(), key=lambda item: item[1]):
+        (x1, y1), (x2, y2), middle = boxes[first].port, boxes[second].port, _WIDTH / 2
+        title = f"{boxes[first].zone.name} and {boxes[second].zone.name}: lag {lag:,}"
+        yield _line(lag, f"M{x1} {y1}C{middle} {y1} {middle} {y2} {x2} {y2}", tag("title", title))
+
+
+def _ledger(boxes: Sequence[_Box]) -> Iterator[Markup]:
+    """Draw the ledger, and an uplink from each zone that has a gateway."""
+    middle, uplinks = _WIDTH / 2, []
+    for box in (box for box in boxes if box.zone.gateways):
+        is_up = any(gateway.presence.is_active and gateway.uplink_up for gateway in box.zone.gateways)
+        x, y, lane = box.port[0], box.y + 16, middle + (box.port[0] - middle) / 4
+        uplinks.append(is_up)
+        yield tag("path.uplink" if is_up else "path.uplink.down", d=f"M{x} {y}Q{lane} {y} {lane} {y - 14}V26")
+    text = "Ledger" if any(uplinks) else "Ledger: no known uplink"
+    shape = tag("rect", x=middle - 80, y=2, width=160, height=24, rx=2)
+    label = tag("text", text, x=middle, y=18, text_anchor="middle")
+    yield tag("g.node.active" if any(uplinks) else "g.node.unreached", shape, label)
+
+
+def _line(lag_entries: int, path: str, *content: Content) -> Markup:
+    return tag("path.link.lagging" if lag_entries else "path.link", content, d=path)
+
+
+def _label(style: str, text: str, width: float, *, x: float, y: float) -> Markup:
+    short = _shorten(text, width * 0.87 if style else width)  # The styles are bold.
+    return tag(f"text.{style}", short, None if short == text else tag("title", text), x=x, y=y)
+
+
+def _shorten(text: str, width: float) -> str:
+    """Cut the middle of a long name, because names often differ only in a final number. SVG text does not wrap."""
+    short, kept = text, len(text)
+    while kept > 3 and sum(map(_character_width, short)) > width:
+        kept -= 1
+        short = f"{text[: kept - kept // 3].rstrip()}…{text[-(kept // 3) :].lstrip()}"
+    return short
+
+
+def _character_width(character: str) -> float:
+    """Estimate a width in the map's font."""
+    if character in "MWmw…" or unicodedata.east_asian_width(character) == "W":
+        return 12
+    return 8 if character.isupper() else 3.6 if character in " ,.:fijlrt" else 6.8

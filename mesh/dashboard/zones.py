@@ -1,0 +1,61 @@
+"""A report's devices, couriers and links, grouped by zone."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.dashboard.text import natural_order
+from mesh.views.night.report import Courier, DeviceState, Gateway, NightReport, SellingDevice
+
+UNKNOWN_ZONE: Final = "zone unknown"
+
+
+@dataclass(slots=True)
+class Zone:
+    name: str
+    devices: list[SellingDevice] = field(default_factory=list)
+    gateways: list[Gateway] = field(default_factory=list)
+    """A reader that also forwards is in both lists."""
+    couriers: list[Courier] = field(default_factory=list)
+
+
+def group_by_zone(report: NightReport) -> list[Zone]:
+    """Return the zones and their devices by name, so that nothing moves when a state changes."""
+    zones: dict[str, Zone] = {}
+
+    def zone(name: str | None) -> Zone:
+        return zones.setdefault(name or UNKNOWN_ZONE, Zone(name or UNKNOWN_ZONE))
+
+    for device in sorted(report.devices, key=lambda device: natural_order(device.name)):
+        zone(device.presence.zone).devices.append(device)
+    for gateway in report.gateways:
+        zone(gateway.presence.zone).gateways.append(gateway)
+    for courier in sorted(report.couriers, key=lambda courier: -courier.seen_ms):
+        zone(courier.zone).couriers.append(courier)
+    return sorted(zones.values(), key=lambda zone: (zone.name == UNKNOWN_ZONE, natural_order(zone.name)))
+
+
+def lamp(device: SellingDevice) -> str:
+    """Return the CSS class that shows a device's state."""
+    if device.state is DeviceState.CLOSED and not device.is_complete:
+        return "closing"
+    return device.state
+
+
+def lag_by_serial(report: NightReport) -> dict[str, int]:
+    """Return the largest replication lag on each device's links."""
+    lags: dict[str, int] = defaultdict(int)
+    for link in report.links:
+        for serial in (link.first, link.second):
+            lags[serial] = max(lags[serial], link.lag_entries)
+    return dict(lags)
+
+
+def count_states(devices: Sequence[SellingDevice]) -> str:
+    """Summarise states, such as "2 silent, 15 active"."""
+    order = (DeviceState.SILENT, DeviceState.ACTIVE, DeviceState.CLOSED, DeviceState.WRITTEN_OFF, DeviceState.REVOKED)
+    states = [device.state for device in devices]
+    return ", ".join(f"{states.count(state)} {state.replace('_', ' ')}" for state in order if state in states)

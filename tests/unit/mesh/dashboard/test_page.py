@@ -1,0 +1,83 @@
+"""The rendered report, without a browser."""
+
+from dataclasses import fields, is_dataclass, replace
+from enum import Enum
+from xml.etree import ElementTree
+
+import pytest
+
+from mesh.dashboard.page import render_page
+from mesh.dashboard.sections import ROWS_MAX
+from mesh.dashboard.text import amount
+from mesh.views.night.report import MoneyPlaces, Observer
+from tests.night_reports import NOW_MS, bar, complete_night, festival_night, silence, troubled_night
+
+HOSTILE = "\"'><script>&"
+
+
+def parse(report):
+    return ElementTree.fromstring(f"<page>{render_page(report)}</page>")
+
+
+def text_of(page, identifier):
+    return "".join(page.find(f".//*[@id='{identifier}']").itertext())
+
+
+def with_hostile_text(value):
+    if is_dataclass(value):
+        return replace(value, **{field.name: with_hostile_text(getattr(value, field.name)) for field in fields(value)})
+    if isinstance(value, tuple):
+        return tuple(map(with_hostile_text, value))
+    return value + HOSTILE if isinstance(value, str) and not isinstance(value, Enum) else value
+
+
+def test_no_string_of_a_report_can_become_markup():
+    page = parse(with_hostile_text(troubled_night()))
+    assert not page.findall(".//script")
+    assert f"Forest bar{HOSTILE}" in text_of(page, "devices")
+
+
+@pytest.mark.parametrize(
+    ("report", "light"),
+    [(complete_night(), "green"), (troubled_night(), "amber"), (replace(troubled_night(), problems=()), "plain")],
+)
+def test_only_a_complete_night_is_green(report, light):
+    page = parse(report)
+    assert page[0].get("data-light") == light
+    assert ("provisional" in text_of(page, "verdict")) == (light != "green")
+
+
+def test_a_stopped_observer_is_named_in_the_verdict():
+    page = parse(replace(complete_night(), observer=Observer("Gate", "1", False, NOW_MS)))
+    assert "Gate is not running" in text_of(page, "verdict")
+
+
+def test_many_problems_of_one_kind_do_not_displace_the_others():
+    report = festival_night()
+    items = parse(report).findall(".//*[@id='problems']/ol/li")
+    assert len(items) == len({problem.code for problem in report.problems})
+    assert len(items) + sum(len(item.findall(".//li")) for item in items) == len(report.problems)
+
+
+def test_a_list_that_is_cut_says_so():
+    problems = tuple(silence(bar(f"Bar {number}", "main")) for number in range(ROWS_MAX + 8))
+    assert "7 more are not shown" in text_of(parse(replace(troubled_night(), problems=problems)), "problems")
+
+
+def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
+    assert len(parse(festival_night()).findall(".//*[@id='map']//g/g/title")) == 200 + 1
+    text = text_of(parse(troubled_night()), "map")
+    assert all(part in text for part in ("lag 12", "2 silent", "Phone 7", "carries 2 bars", "no known uplink"))
+
+
+def test_a_device_that_knows_nothing_has_a_page():
+    empty = dict.fromkeys(("problems", "devices", "gateways", "links", "couriers", "drawers", "losses", "cases"), ())
+    page = parse(replace(troubled_night(), **empty, money=MoneyPlaces(), latency=None))
+    assert "No device is known" in text_of(page, "map")
+
+
+@pytest.mark.parametrize(
+    ("exponent", "minor", "text"), [(2, -123456789, "−1 234 567.89"), (0, 1000, "1 000"), (3, 5, "0.005")]
+)
+def test_amounts_follow_the_currency(exponent, minor, text):
+    assert amount(replace(troubled_night(), exponent=exponent), minor) == text.replace(" ", "\u202f")
