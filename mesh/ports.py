@@ -150,5 +150,5 @@ class Uplink(Protocol):
     reached: bool
 
     def remaining(self) -> int:
-        """Return how many local entries the service is not known to store."""
+        """Return how many local entries, other than telemetry, the service is not known to store."""
         ...

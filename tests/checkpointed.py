@@ -12,6 +12,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.offline_limits import Caps
 from mesh.core.online_check import CheckResponse, CheckVerdict, sign_check_response
 from mesh.entries.courier_pickup import Pickup, encode_pickup
+from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact
+from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.rules import RULES_CORROBORATION, encode_rules
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
@@ -79,6 +81,16 @@ def gateway_log(money_logs):
     return log
 
 
+def telemetry_log():
+    """Return a bar's log of heartbeats and latency reports."""
+    log = LogWriter(BARS[0], Lane.TELEMETRY, number=98)
+    for turn in (1, 2, 3):
+        contacts = (PastContact(ContactType.LOST, b"peer", turn), PastContact(ContactType.PHONE, bytes([turn]) * 8, 0))
+        log.append(Kind.HEARTBEAT, Heartbeat(10 * turn, "north", contacts=contacts).encode())
+        log.append(Kind.LATENCY, summarise_taps([TapTimes(bytes(16), {Measure.TOTAL: 1000 * turn})]).encode())
+    return log
+
+
 def voucher_logs():
     """Return the logs of two bars that accepted the same voucher."""
     logs = [LogWriter(bar, number=99) for bar in BARS[:2]]
@@ -123,5 +135,8 @@ def observe(device):
         "check": views.checks.answer(*CHECKED),
         "fiscal": views.fiscal_marks.newest(BARS[0].certificate.serial),
         "carried": views.carried.carrying(views.receipts.covers),
+        "phone visits": sorted(views.carried.visits()),
+        "heartbeats": {log.log_id: log for log in views.heartbeats.logs()},
+        "tap durations": views.tap_durations.bins_by_device(),
         "bars": views.open_bars.open_bars(views.devices.all(), ()),
     }

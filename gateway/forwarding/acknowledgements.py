@@ -1,7 +1,7 @@
 """Selects the settlement acknowledgements that a gateway publishes to the mesh. No I/O.
 
-* Acknowledgements of control logs are never published. Control logs carry the acknowledgements themselves, so two
-  gateways would prompt each other for ever.
+* Only money logs are acknowledged. Control logs carry the acknowledgements themselves, so two gateways would prompt
+  each other for ever. Telemetry never stops growing, and no device depends on its arrival.
 * An acknowledgement must report a change: a new head, more verified or quarantined entries, or a new epoch or signer.
 * Publication waits until all signatures are verified, or for `ACK_DELAY_S_MAX`, so that one entry replaces several.
 """
@@ -58,7 +58,7 @@ class AcknowledgementQueue:
     def offer(self, verified: VerifiedAcknowledgement, lane: Lane | None, now: float) -> None:
         """Queue an acknowledgement if it qualifies. `lane` is None if its log is not stored locally."""
         ack = verified.receipt
-        if lane is None or lane is Lane.CONTROL:
+        if lane is not Lane.MONEY:
             return
         if self._published.get(ack.log_id, {}).get(ack.head_id) == _significant_fields(ack):
             return

@@ -6,7 +6,7 @@ backoff, which blocks only this task.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
@@ -184,9 +184,16 @@ class Sender:
         self._wake.set()
 
     def remaining(self) -> int:
-        """Count the local entries not known to be upstream, excluding refused logs."""
+        """Count the local entries not known to be upstream, excluding refused logs and telemetry."""
         refused, missing = self._forwarder.refused(), self._forwarder.missing(self.local.heads(), self.now())
-        return sum(gap.entries for gap in missing if gap.target.log_id not in refused)
+        return self._count_backlog(gap for gap in missing if gap.target.log_id not in refused)
+
+    def _count_backlog(self, missing: Iterable[MissingRange]) -> int:
+        return sum(gap.entries for gap in missing if not self._is_telemetry(gap.target))
+
+    def _is_telemetry(self, target: LocalHead) -> bool:
+        """Telemetry is forwarded without being reported, because heartbeats would never let the backlog rest at 0."""
+        return self.local.lane(target.log_id) is Lane.TELEMETRY
 
     def refused(self) -> dict[bytes, str]:
         """Return the reason for each refused log, by log id."""
@@ -286,8 +293,9 @@ class Sender:
         self.counters.quarantined += progress.set_aside
         for log_id, message in progress.refused:
             self.notify(LogRefused(log_id, message))
-        left = self._forwarder.missing(heads, self.now())
-        self.notify(Forwarded(progress.sent, progress.stored, sum(gap.entries for gap in left)))
+        if not all(self._is_telemetry(sent.target) for sent in upload.sent):
+            left = self._count_backlog(self._forwarder.missing(heads, self.now()))
+            self.notify(Forwarded(progress.sent, progress.stored, left))
         await self._publish_acks(response.receipts)
         if response.epoch != self._forwarder.epoch:
             await self._compare_heads()

@@ -126,6 +126,7 @@ def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str 
         interface=interface,
         as_json=False,
         until_eof=False,
+        heartbeats=False,
     )
     output = Output(as_json=False, shows_text=lambda event, fields: event not in _LINK_EVENTS)
     run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)

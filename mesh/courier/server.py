@@ -169,6 +169,7 @@ class PhoneServer:
 
     async def _plan_visit(self, body: bytes) -> dict[str, Json]:
         phone, names, zones, budget_bytes = await trio.to_thread.run_sync(_parse_inventory, body)
+        self._device.neighbours.on_phone(phone, trio.current_time())
         summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in zones.items()}
         logs = await self.chunks.snapshot()
         state = DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)

@@ -89,8 +89,7 @@ class Heartbeat:
 
     def encode(self) -> bytes:
         contacts = [(int(contact.type), contact.party, contact.age_s) for contact in self.contacts]
-        links, uplink = [tuple(link) for link in self.links], self.uplink and tuple(self.uplink)
-        return encode([self.next_s, self.skew_s, self.zone, self.money, links, contacts, uplink])
+        return encode([self.next_s, self.skew_s, self.zone, self.money, self.links, contacts, self.uplink])
 
 
 def decode_heartbeat(body: bytes) -> Heartbeat:

@@ -13,6 +13,7 @@ histograms merge exactly by adding counts. The slowest tap is included because h
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import pairwise
@@ -22,7 +23,7 @@ from ddsketch.ddsketch import BaseDDSketch
 from ddsketch.mapping import LogarithmicMapping
 from ddsketch.store import DenseStore
 
-from mesh.core.codec import Value, decode_array, encode
+from mesh.core.codec import Value, decode_array, decode_unchecked, encode
 from mesh.entries.fields import is_int_in
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
@@ -171,6 +172,17 @@ def decode_latency(body: bytes) -> LatencyBody:
             raise BadLatency("a LATENCY body must be [1, histograms, slowest tap]")
     pairs = _parse_measures(measures)
     return LatencyBody({measure: _parse_bins(flat) for measure, flat in pairs}, _parse_slowest(slowest))
+
+
+def decode_total_bins(body: bytes) -> dict[int, int]:
+    """Return the histogram of whole taps, or an empty one if it is missing or malformed. Nothing else is validated."""
+    with suppress(PeerError):
+        match decode_unchecked(body):
+            case [version, list(measures), _] if version == LATENCY_VERSION:
+                for item in measures:
+                    if type(item) is list and item[:1] == [Measure.TOTAL]:
+                        return _parse_bins(item[-1])
+    return {}
 
 
 def _parse_measures(items: Sequence[Value]) -> list[tuple[int, Value]]:

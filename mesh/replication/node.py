@@ -49,6 +49,7 @@ from mesh.replication.session import Session
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
+TIMED_OUT: Final = "nothing heard for too long"
 
 
 class UnsolicitedBatch(PeerError):
@@ -457,7 +458,7 @@ class Node:
         keepalive_due = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
         for link_id, link in list(self._links.items()):
             if now >= link.received_at + LINK_SILENCE_S_MAX:
-                self._drop(link_id, "nothing heard for too long", effects, blame_peer=False)
+                self._drop(link_id, TIMED_OUT, effects, blame_peer=False)
                 continue
             if keepalive_due and link.live and now >= link.sent_at + KEEPALIVE_S - KEEPALIVE_EARLY_S:
                 self._anti_entropy.send_digest(link_id, now, effects)

@@ -2,6 +2,8 @@
 
 A peer's contents are inferred from its messages. A matching digest shows that it had our entries at that moment, and
 its advertised heads and batches add to that. It may have more, so the reported deficit is an upper bound.
+
+Telemetry does not count as a difference between peers, because heartbeats would never let an idle link rest in step.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
+from mesh.core.kinds import Lane
 from mesh.limits import BUCKETS_COUNT, LINK_SILENCE_S_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Frontier, LogState
@@ -47,7 +50,7 @@ class PeerProgress:
     met_at: float
     """Monotonic time of the peer's hello."""
     in_step: bool
-    """True if the peer's latest digest equals ours."""
+    """True if the peer's latest digest equals ours, or did so until telemetry was added."""
     they_lack: EntryDeficit
     we_lack: EntryDeficit
     coming: InboundTransfer
@@ -125,6 +128,8 @@ class _BucketSnapshot:
 class _Link:
     met_at: float
     digest: bytes = b""
+    has_matched: bool = False
+    """True if `digest` equalled ours when it arrived."""
     snapshots: list[_BucketSnapshot | None] = field(default_factory=lambda: [None] * BUCKETS_COUNT)
     """By bucket: the latest local state that the peer is known to have matched."""
     plans: dict[bytes, _Plan] = field(default_factory=dict)
@@ -151,8 +156,8 @@ class ProgressTracker:
 
     def on_digest(self, link: int, digest: bytes) -> None:
         state = self._links[link]
-        state.digest = digest
-        if digest == self._frontier.main_digest():
+        state.digest, state.has_matched = digest, digest == self._frontier.main_digest()
+        if state.has_matched:
             if self._all is None or self._all[0] != digest:
                 self._all = digest, self._snapshot_all()
             state.snapshots = self._all[1].copy()
@@ -219,27 +224,33 @@ class ProgressTracker:
 
     def _peer(self, link: LinkSnapshot, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
         state = self._links[link.link]
-        ahead = [log for log in missing if link.link in log.offered_by]
+        ahead = [log for log in missing if link.link in log.offered_by and not self._is_telemetry(log.log_id)]
+        grown = list(self._grown_logs(state))
+        lacking = [count for log, snapshot in grown if (count := _lacking(log, snapshot, link.has.get(log.log_id)))]
         return PeerProgress(
             link=link.link,
             peer=link.peer,
             zone=link.zone,
             met_at=state.met_at,
-            in_step=state.digest == self._frontier.main_digest(),
-            they_lack=self._they_lack(state, link.has),
+            in_step=state.digest == self._frontier.main_digest() or (state.has_matched and not grown and not ahead),
+            they_lack=EntryDeficit(len(lacking), sum(lacking)),
             we_lack=EntryDeficit(len(ahead), sum(log.entries for log in ahead)),
             coming=_coming(state, now),
         )
 
-    def _they_lack(self, state: _Link, has: Mapping[bytes, Position]) -> EntryDeficit:
-        logs = entries = 0
+    def _grown_logs(self, state: _Link) -> Iterator[tuple[LogState, _BucketSnapshot | None]]:
+        """Yield the logs that have grown since the peer last matched their bucket, with that snapshot."""
         for index, (digest, snapshot) in enumerate(zip(self._frontier.bucket_digests(), state.snapshots, strict=True)):
             if snapshot is not None and snapshot.digest == digest:
                 continue
             for log_id in self._frontier.bucket_ids(index):
-                count = _lacking(self._frontier.logs[log_id], snapshot, has.get(log_id))
-                logs, entries = logs + (count > 0), entries + count
-        return EntryDeficit(logs, entries)
+                log = self._frontier.logs[log_id]
+                if log.genesis.lane is not Lane.TELEMETRY and _lacking(log, snapshot, None):
+                    yield log, snapshot
+
+    def _is_telemetry(self, log_id: bytes) -> bool:
+        log = self._frontier.logs.get(log_id)
+        return log is not None and log.genesis.lane is Lane.TELEMETRY
 
     def _snapshot_all(self) -> list[_BucketSnapshot | None]:
         for index, (digest, snapshot) in enumerate(zip(self._frontier.bucket_digests(), self._snapshots, strict=True)):

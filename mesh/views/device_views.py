@@ -28,6 +28,8 @@ from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.rules_version import RulesView
 from mesh.views.membership.trust import TrustView
 from mesh.views.monitoring.couriers import PickupsView
+from mesh.views.monitoring.heartbeats import HeartbeatsView
+from mesh.views.monitoring.latency import TapDurationsView
 from mesh.views.monitoring.open_bars import OpenBarsView
 from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
@@ -79,6 +81,8 @@ class DeviceViews:
         self.stock = StockView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
         self.open_bars = OpenBarsView(tables)
+        self.heartbeats = HeartbeatsView(self.trust, tables)
+        self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
         self.rules = RulesView()
         self.cards.rules = self.money_rules
@@ -96,6 +100,7 @@ class DeviceViews:
         self.closes.open_log(log_id, genesis)
         self.cash.open_log(log_id, genesis.certificate)
         self.open_bars.open_log(log_id, genesis)
+        self.heartbeats.open_log(log_id, genesis)
 
     def fold(self, run: EntryBatch, genesis: Genesis, contested_from: int | None) -> list[bytes]:
         """Add a batch of entries. Return the ids of the wristbands that have a new conflict.
@@ -117,6 +122,9 @@ class DeviceViews:
         if genesis.lane is Lane.CONTROL:
             self.priority_entries.fold(run)
             self.fold_control(run, genesis)
+        else:
+            self.heartbeats.fold(run)
+            self.tap_durations.fold(run, genesis)
         return []
 
     def money_rules(self) -> int:
@@ -180,7 +188,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
     Kind.END: _fold_end,
     **{kind: partial(_fold_night, kind) for kind in (Kind.CLOSE, Kind.NIGHT_END, Kind.WRITE_OFF)},
-    Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms),
+    Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,
 }

@@ -28,7 +28,7 @@ def lifetimes(draw):
         own = {log.log_id: log for log in draw(st.permutations(logs)) if log.device is device}
         cutoffs = [(log, draw(st.integers(0, log.head_seq))) for log in own.values()]
         revocations.append(VENUE.revocation(device, *cutoffs))
-    logs += [checkpointed.office_log(revocations), checkpointed.gateway_log(logs)]
+    logs += [checkpointed.office_log(revocations), checkpointed.gateway_log(logs), checkpointed.telemetry_log()]
     batches = [(log, batch) for log in logs for batch in runs_of(log, length=draw(st.integers(1, 3)))]
     rng = draw(st.randoms(use_true_random=True))
     rng.shuffle(batches)

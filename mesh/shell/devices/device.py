@@ -24,8 +24,10 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
 from mesh.device.coverage import Coverage
+from mesh.device.neighbours import Neighbours
 from mesh.device.proofs import SignedTap, find_signed_tap
 from mesh.device.writing import deferred_write, heights
+from mesh.entries.fields import TIME_MS
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.ports import Links, Store, Uplink, UpstreamHealth
@@ -120,6 +122,7 @@ class Device:
         """This device's own connections to settlement services."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """Status hook, set by a register: returns the state of fiscal reporting, or None if the venue has none."""
+        self.neighbours = Neighbours(identity.certificate)
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
         self._own_reader = own_reader
@@ -251,12 +254,14 @@ class Device:
         if self.node.deadline() < self._next_tick_at:
             self._timer_changed.set()
 
-    def link_ended(self, link: int, reason: str) -> bool:
+    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         """Record that a link closed. Return True if both ends had accepted it."""
         self.post(events.LinkDown(link))
         if link not in self._connected_peers:
             return False
-        self.notify(notices.PeerDisconnected(self._connected_peers.pop(link)[0], reason))
+        peer, _ = self._connected_peers.pop(link)
+        self.neighbours.on_link_ended(peer, trio.current_time(), has_failed=has_failed)
+        self.notify(notices.PeerDisconnected(peer, reason))
         return True
 
     @property
@@ -301,6 +306,7 @@ class Device:
                     self.links.on_ready(link)
             case events.InSync(link):
                 peer, since = self._connected_peers[link]
+                self.neighbours.on_in_sync(peer)
                 self.notify(notices.PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
                     self.links.on_in_sync(link)
@@ -323,6 +329,8 @@ class Device:
                 self.verifier.expect(len(batch.entries))
             with self.views.changing:
                 self.heard(batch)
+            author, time_ms = accepted.genesis.certificate.serial, batch.fields[-1][TIME_MS]
+            self.neighbours.on_entry(author, time_ms, self.surroundings.unix_ms(), trio.current_time())
         self.prover.enqueue(self.fold(batch, accepted.genesis))
         self._coverage.add(batch, accepted.genesis)
         self.checkpoints.note_progress()

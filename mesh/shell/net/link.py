@@ -14,6 +14,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.limits import KEEPALIVE_S
 from mesh.replication.events import LinkSlow, Received, Serve
+from mesh.replication.node import TIMED_OUT
 from mesh.shell.devices.device import Device
 from mesh.shell.net.tcp_monitor import TcpMonitor
 
@@ -30,6 +31,8 @@ POLL_S: Final = 1.0
 """The interval between checks of a slow or stalled link."""
 GOODBYE_S: Final = 0.5
 """The time that a closing link has to deliver its `Bye` message before it is aborted."""
+WENT_AWAY: Final = "the peer went away"
+CONNECTION_LOST: Final = "the connection was lost"
 
 
 @dataclass(slots=True)
@@ -54,6 +57,12 @@ class Link:
 
     def __post_init__(self) -> None:
         self._monitor = TcpMonitor(self.stream)
+
+    @property
+    def has_failed(self) -> bool:
+        """True if the link broke, or timed out at either end, instead of being closed on purpose."""
+        reason = self.closing or ""
+        return reason.startswith((WENT_AWAY, CONNECTION_LOST)) or reason.endswith(TIMED_OUT)
 
     def send(self, data: bytes) -> None:
         """Queue a frame."""
@@ -115,7 +124,7 @@ class Link:
                 self.closing = self.closing or _describe_error(error)
                 break
             if not data:
-                self.closing = self.closing or "the peer went away"
+                self.closing = self.closing or WENT_AWAY
                 break
             await device.precedence.yield_to_tap()
             self._record_read(device)
@@ -177,5 +186,5 @@ def _log_key(device: Device, log_id: bytes) -> bytes:
 def _describe_error(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
     cause = error.__cause__
     if isinstance(cause, ssl.SSLEOFError | ConnectionError):
-        return "the peer went away"
-    return f"the connection was lost ({cause or error})"
+        return WENT_AWAY
+    return f"{CONNECTION_LOST} ({cause or error})"

@@ -238,7 +238,7 @@ class Network:
         if self.links.pop(link.number, None) is None:
             return
         reason = link.closing or "this end was stopped"
-        was_established = self.device.link_ended(link.number, reason)
+        was_established = self.device.link_ended(link.number, reason, has_failed=link.has_failed)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
         if (
             not was_established

@@ -33,6 +33,7 @@ import click
 import trio
 
 from mesh.core.kinds import SELLING, Role
+from mesh.device.neighbours import RELEASE_MS
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
 from mesh.shell.devices.device import Device, open_device
@@ -41,6 +42,7 @@ from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.heartbeats import HeartbeatWriter
 from mesh.shell.service.night_end import NIGHT_END_SUFFIX, end_night_from_file
 from mesh.shell.service.notice_text import emit_notice, roles, roles_text
 from mesh.shell.service.spool import serve_spool
@@ -53,7 +55,7 @@ from mesh.shell.system.output import Json, Output
 from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
 
-RELEASE_YEAR: Final = 2026
+RELEASE_YEAR: Final = time.gmtime(RELEASE_MS / 1000).tm_year
 """A clock that shows an earlier year is certainly wrong."""
 ENTRY_COUNT_INTERVAL_S: Final = 0.25
 SHUTDOWN_GRACE_S: Final = 10.0
@@ -91,6 +93,7 @@ class ProgramOptions:
     upstreams: tuple[str, ...] = ()
     network: bool = True
     """False disables listening, discovery and dialling."""
+    heartbeats: bool = True
 
     def settings(self, *, zone_bound: bool) -> NetworkSettings:
         """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""
@@ -143,6 +146,11 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             help=f"Serve the page for staff phones at HOST:PORT [without a value: {ACCESS_POINT[0]}].",
         ),
         click.option("--upstream", "upstreams", multiple=True, help=UPSTREAM_HELP),
+        click.option(
+            "--heartbeats/--no-heartbeats",
+            default=True,
+            help="Log periodic signs of life, so that 'tapmesh night' can tell idle from dead [default: yes].",
+        ),
         click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),
         click.option("--until-eof", is_flag=True, help="Exit when standard input closes; for use as a subprocess."),
     )
@@ -269,6 +277,8 @@ async def _run(
                 nursery.start_soon(_load_service("phones"), program, options.phones)
             if options.upstreams:
                 nursery.start_soon(_load_service("upstreams"), program, options.upstreams)
+            if options.heartbeats:
+                nursery.start_soon(HeartbeatWriter(device).run)
             if ready:
                 program.emit_ready()
             await body(program)

@@ -6,7 +6,7 @@ fields; those that need a running program are null in the latter.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -36,6 +36,7 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
 from mesh.version import VERSION
 from mesh.views.device_views import DeviceViews
+from mesh.views.monitoring.liveness import Liveness
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.views.wristbands.number import wristband_number
 
@@ -84,7 +85,7 @@ class StatusReporter:
             "unverified_entries": device.verifier.pending,
             "stopped": _stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
-            "open": _open_bars(device.views, {device.certificate.serial}, node.peers, device.surroundings.unix_ms()),
+            "open": _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms()),
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
             "own": own,
@@ -179,7 +180,7 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
         "catch_up": None,
         "unverified_entries": 0,
         "stopped": _stopped_readers(views),
-        "open": _open_bars(views, (), (), now_ms),
+        "open": _open_bars(views, identity.certificate.serial, (), now_ms),
         "own": _own_fields(MoneyAtRisk(), None, now_ms, []),
     }
 
@@ -314,21 +315,25 @@ def _courier_loads(views: DeviceViews) -> list[Json]:
     ]
 
 
-def _open_bars(views: DeviceViews, own: Container[int], peers: Iterable[PeerProgress], now_ms: int) -> dict[str, Json]:
+def _open_bars(views: DeviceViews, own: int, peers: Iterable[PeerProgress] | None, now_ms: int) -> dict[str, Json]:
     """Describe other selling devices that have not closed, and may therefore have unreplicated sales."""
     ended = {reader.device.serial for reader in views.ends.ended(views.trust.counts)}
-    linked = {peer.peer.serial for peer in peers}
+    linked = None if peers is None else {peer.peer.serial for peer in peers}
     bars = views.open_bars.open_bars(views.devices.all(), ended | set(views.trust.revocations.serials()))
-    others = [bar for bar in bars if bar.device.serial not in own]
+    stamps = [(bar.device.serial, bar.heard_ms) for bar in bars if bar.heard_ms is not None]
+    liveness = Liveness(views, own, now_ms, linked, stamps)
+    others = [(bar.device, liveness.of(bar.device.serial)) for bar in bars if bar.device.serial != own]
+    others.sort(key=lambda bar: (bar[1].is_active, bar[1].heard_ms or 0, bar[0].name))
     named: list[Json] = [
         {
-            "device": bar.device.name,
-            "serial": f"{bar.device.serial:x}",
-            "linked": bar.device.serial in linked,
-            "heard_ms": bar.heard_ms,
-            "silent_s": None if bar.heard_ms is None else max(0, now_ms - bar.heard_ms) // 1000,
+            "device": device.name,
+            "serial": f"{device.serial:x}",
+            "linked": device.serial in (linked or ()),
+            "active": evidence.is_active,
+            "heard_ms": evidence.heard_ms,
+            "silent_s": None if evidence.heard_ms is None else (now_ms - evidence.heard_ms) // 1000,
         }
-        for bar in others[:STATUS_UNFINISHED_MAX]
+        for device, evidence in others[:STATUS_UNFINISHED_MAX]
     ]
     older = views.rules.behind([bar.device for bar in bars if bar.heard_ms is not None], views.money_rules())
     return {
@@ -387,7 +392,7 @@ def _stored_status(
         "stopped": _stopped_readers(state.views),
         "beyond_caps": None,
         "carried": _courier_loads(state.views),
-        "open": _open_bars(state.views, {certificate.serial}, (), now_ms),
+        "open": _open_bars(state.views, certificate.serial, None, now_ms),
         "own": own,
         "warnings": alerts_json(alerts),
         **ledger,

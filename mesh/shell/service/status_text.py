@@ -144,7 +144,8 @@ def _open_bars(bars: StatusDocument) -> Iterator[str]:
         yield "not closed and not linked here; what they sold since may be on them only:"
     for bar in unlinked[:_BARS_SHOWN]:
         heard = "never heard of" if bar["silent_s"] is None else f"last heard of {format_duration(bar['silent_s'])} ago"
-        yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}"
+        state = {True: ": running", False: ": SILENT", None: ""}[bar.get("active")]  # Older programs do not report it.
+        yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}{state}"
     if len(unlinked) > _BARS_SHOWN:
         yield f"  and {len(unlinked) - _BARS_SHOWN:,} more, heard of later"
 

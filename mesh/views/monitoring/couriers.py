@@ -5,7 +5,7 @@ Phones sign nothing, so this only helps operators to locate missing money. It ne
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -33,6 +33,8 @@ class _Phone:
     latest_ms: int = 0
     logs: dict[bytes, dict[int, int]] = field(default_factory=dict)
     """The earliest pickup time by log id and last seq."""
+    places: dict[int, int] = field(default_factory=dict)
+    """The latest pickup time by the serial of the device that recorded it."""
 
 
 class PickupsView:
@@ -42,18 +44,19 @@ class PickupsView:
         self._phones: Table[_Phone] = (Tables() if tables is None else tables).open(
             "pickups",
             decode=lambda data: _Phone(*data),
-            encode=lambda phone: [phone.latest_ms, phone.logs],
+            encode=lambda phone: [phone.latest_ms, phone.logs, phone.places],
             cached=True,
         )
 
-    def fold(self, body: bytes, time_ms: int) -> None:
-        """Add an entry. A malformed one is ignored."""
+    def fold(self, body: bytes, time_ms: int, author: int) -> None:
+        """Add an entry of the device with the serial `author`. A malformed one is ignored."""
         try:
             pickup = decode_pickup(body)
         except PeerError:
             return
         phone = self._phones.edit(pickup.phone, _Phone)
         phone.latest_ms = max(phone.latest_ms, time_ms)
+        phone.places[author] = max(time_ms, phone.places.get(author, 0))
         for log_id, seq in pickup.logs:
             pickups = phone.logs.setdefault(log_id, {})
             pickups[seq] = min(time_ms, pickups.get(seq, time_ms))
@@ -61,6 +64,10 @@ class PickupsView:
                 del pickups[min(pickups)]
         if len(self._phones) > CARRYING_PHONES_MAX:
             self._phones.pop(min(self._phones, key=lambda key: (self._phones[key].latest_ms, key)))
+
+    def visits(self) -> Iterator[tuple[bytes, int, int]]:
+        """Yield a phone, a device's serial, and the time of the phone's last pickup there by that device's clock."""
+        return ((phone, *place) for phone, known in self._phones.items() for place in known.places.items())
 
     def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[PhoneInTransit]:
         """Return the phones with unsettled entries, oldest first. `is_safe(log_id, seq)` is True if settled."""

@@ -11,13 +11,14 @@ from mesh.views.night.bars import describe_bar, unsettled_problems
 from mesh.views.night.completeness import NightProgress, measure_nights
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import current_night, find_nights
+from mesh.views.night.presence import presence_section
+from mesh.views.night.presence_problems import presence_problems
 from mesh.views.night.report import (
     DeviceMoney,
     EarlierNight,
     MoneyPlaces,
     NightReport,
     Observer,
-    Presence,
     Problem,
     SellingDevice,
     Severity,
@@ -37,20 +38,21 @@ def night_report(
     """Report on a night, by default the current one. `live` is the status of the holder's running program."""
     config = holdings.views.venue.document()
     wording = Wording(_NO_CURRENCY if config is None else config.currency, now_ms)
-    linked = () if live is None else (live, *live["peers"])
-    presence = {int(device["serial"]): Presence(is_active=True, heard_ms=now_ms) for device in linked}
-    active = {serial for serial, evidence in presence.items() if evidence.is_active}
+    presence = presence_section(holdings, now_ms, live)
+    active = {serial for serial, evidence in presence.devices.items() if evidence.is_active}
     nights = find_nights(holdings.views, active)
     number = current_night(nights, active).number if night is None else night
     if not 1 <= number <= len(nights):
         raise NoSuchNight(f"night {number} has not begun: this device knows of nights 1 to {len(nights)}")
     *earlier, progress = measure_nights(holdings, nights[:number], active)
     described = [
-        describe_bar(device, presence.get(device.part.device.serial, Presence()), DeviceMoney(), wording)
+        describe_bar(device, presence.devices[device.part.device.serial], DeviceMoney(), wording)
         for device in progress.devices
     ]
     bars = tuple(bar for bar, _ in described)
+    is_complete = progress.is_complete and all(one.is_complete for one in earlier)
     problems = [
+        *presence_problems(holdings, presence, live, wording, is_complete=is_complete),
         *(problem for _, problem in described if problem is not None),
         *unsettled_problems(bars),
         *_night_problems(earlier, bars, number),
@@ -60,21 +62,23 @@ def night_report(
         currency=wording.currency.code,
         exponent=wording.currency.exponent,
         night=number,
-        is_complete=progress.is_complete and all(one.is_complete for one in earlier),
+        is_complete=is_complete,
         verdict=_verdict(progress, earlier),
         unix_ms=now_ms,
-        observer=_observer(holdings, is_running=live is not None),
+        observer=Observer(
+            holdings.certificate.name, str(holdings.certificate.serial), live is not None, presence.newest_ms
+        ),
         earlier_nights=tuple(EarlierNight(one.night.number, one.is_complete) for one in earlier),
         problems=tuple(sorted(problems, key=_worst_first)),
         devices=bars,
-        gateways=(),
-        links=(),
-        couriers=(),
+        gateways=presence.gateways,
+        links=presence.links,
+        couriers=presence.couriers,
         money=MoneyPlaces(),
         drawers=(),
         losses=(),
         cases=(),
-        latency=None,
+        latency=presence.latency,
     )
 
 
@@ -104,9 +108,3 @@ def _night_problems(earlier: Sequence[NightProgress], bars: Sequence[SellingDevi
 
 def _worst_first(problem: Problem) -> tuple[bool, int, str]:
     return problem.severity is not Severity.BLOCKING, -abs(problem.amount_minor or 0), problem.subject
-
-
-def _observer(holdings: Holdings, *, is_running: bool) -> Observer:
-    own, geneses = holdings.certificate, holdings.geneses
-    times = (ms for log_id, ms in holdings.last_ms.items() if geneses[log_id].certificate.serial != own.serial)
-    return Observer(own.name, str(own.serial), is_running, max(times, default=None))

@@ -1,7 +1,7 @@
 """The night report as plain data. The field names are the keys of `tapmesh night --json` (docs/spec/night.md).
 
 Serial numbers are decimal strings, amounts are in minor units, and times are Unix milliseconds by the clock of the
-device that signed them.
+device that signed them. Signs of life are converted to the observer's clock (docs/spec/heartbeat.md).
 """
 
 from __future__ import annotations
@@ -202,7 +202,7 @@ class Observer:
     serial: str
     is_running: bool
     newest_ms: int | None
-    """The time of the newest entry that it has from another device."""
+    """The last time that it heard from another device, or of one."""
 
 
 @dataclass(frozen=True, slots=True)

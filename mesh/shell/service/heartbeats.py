@@ -1,0 +1,105 @@
+"""The task that signs a running program's heartbeats (docs/spec/heartbeat.md)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.device.heartbeat_schedule import HeartbeatSchedule
+from mesh.device.neighbours import CLOCK_NOISE_MS
+from mesh.entries.fields import UINT32_MAX
+from mesh.entries.heartbeat import ContactType, Heartbeat, PeerLink, UplinkState
+from mesh.entries.wristband_record import key_id
+from mesh.shell.devices.device import Device
+from mesh.shell.storage.own_logs import LogWriter
+
+POLL_S: Final = 1.0
+_OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
+
+
+class HeartbeatWriter:
+    """Writes a heartbeat when one is due, or soon after the previous one has become misleading."""
+
+    def __init__(self, device: Device) -> None:
+        self._device = device
+        self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time())
+        self._previous: Heartbeat | None = None
+        self._down_since_s: float | None = None
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        while True:
+            await trio.sleep_until(min(self._schedule.due_s, trio.current_time() + POLL_S))
+            await self._device.precedence.yield_to_tap()
+            now_s = trio.current_time()
+            if all(uplink.reached for uplink in self._device.uplinks):
+                self._down_since_s = None
+            elif self._down_since_s is None:
+                self._down_since_s = now_s
+            self._schedule.set_changed(self._previous is not None and self._is_outdated(self._previous), now_s)
+            if now_s >= self._schedule.due_s:
+                await self._write(self._compose(now_s))
+
+    def _is_outdated(self, previous: Heartbeat) -> bool:
+        device = self._device
+        linked = {key_id(peer.log_key) for peer in device.node.links.values()}
+        was_down = previous.uplink is not None and previous.uplink.down_s is not None
+        return (
+            device.neighbours.has_lost(linked)
+            or any(contact.type is ContactType.LOST and contact.party in linked for contact in previous.contacts)
+            or (bool(linked) and not previous.links)
+            or was_down != (self._down_since_s is not None)
+            or previous.zone != device.node.zone
+            or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
+        )
+
+    def _skew_s(self) -> int:
+        return self._device.neighbours.skew_s(self._device.surroundings.unix_ms(), trio.current_time())
+
+    def _compose(self, now_s: float) -> Heartbeat:
+        device = self._device
+        lags = {
+            key_id(peer.peer.log_key): min(UINT32_MAX, peer.they_lack.entries + peer.we_lack.entries)
+            for peer in device.node.status(now_s).peers
+        }
+        on_site = [
+            other
+            for other in device.devices.all()
+            if other.roles - _OFFICE_ROLES and other.serial not in device.trust.revocations
+        ]
+        return Heartbeat(
+            next_s=self._schedule.advance(len(on_site), now_s),
+            zone=device.node.zone,
+            skew_s=self._skew_s(),
+            links=tuple(map(PeerLink._make, lags.items())),
+            contacts=device.neighbours.take_contacts(lags, now_s),
+            uplink=self._uplink(now_s),
+        )
+
+    def _uplink(self, now_s: float) -> UplinkState | None:
+        if not self._device.uplinks:
+            return None
+        down_s = None if self._down_since_s is None else int(now_s - self._down_since_s)
+        return UplinkState(down_s, max(uplink.remaining() for uplink in self._device.uplinks))
+
+    async def _write(self, heartbeat: Heartbeat) -> None:
+        device = self._device
+        stopped = () if self._previous else device.views.ends.ended(device.trust.counts)
+        was_shut_down = any(reader.device.serial == device.certificate.serial for reader in stopped)
+        await device.precedence.yield_to_tap()
+        if await device.with_pen(partial(_append, heartbeat, was_shut_down=was_shut_down)):
+            self._previous = heartbeat
+
+
+def _append(heartbeat: Heartbeat, writer: LogWriter, *, was_shut_down: bool) -> bool:
+    # A reader's directory is open in a program that does not sell. A new log would make its bar count as open.
+    if was_shut_down and writer.head(Lane.CONTROL) is None:
+        return False
+    if (money := writer.head(Lane.MONEY)) is not None:
+        heartbeat = replace(heartbeat, money=(money.log_id, money.seq))
+    writer.append(Lane.TELEMETRY, Kind.HEARTBEAT, heartbeat.encode())
+    return True

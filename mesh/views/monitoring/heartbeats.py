@@ -1,0 +1,105 @@
+"""The newest heartbeat of each log, and the contacts that its heartbeats have reported (docs/spec/heartbeat.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.kinds import Kind, Lane
+from mesh.entries.heartbeat import ContactType, Heartbeat, decode_heartbeat
+from mesh.errors import PeerError
+from mesh.limits import HEARTBEAT_CONTACTS_MAX
+from mesh.views.membership.trust import TrustView
+from mesh.views.tables import Table, Tables
+
+
+class ReportedContact(NamedTuple):
+    """The end of a contact. Its time is corrected for the reporter's clock skew."""
+
+    party: bytes
+    time_ms: int
+    type: ContactType
+
+
+@dataclass(frozen=True, slots=True)
+class LogHeartbeats:
+    """The heartbeats of one process."""
+
+    log_id: bytes
+    genesis: Genesis
+    signed_ms: int
+    """The timestamp of the newest."""
+    newest: Heartbeat
+    contacts: tuple[ReportedContact, ...]
+
+    @property
+    def device(self) -> DeviceCertificate:
+        return self.genesis.certificate
+
+    @property
+    def time_ms(self) -> int:
+        """The time of the newest, corrected for the author's clock skew."""
+        return self.signed_ms - 1000 * self.newest.skew_s
+
+
+@dataclass(slots=True)
+class _Log:
+    newest: tuple[int, bytes, int, bytes] = (-1, b"", 0, b"")
+    """The seq, id, timestamp and body."""
+    contacts: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    """The time and type of the last contact with each party."""
+
+
+class HeartbeatsView:
+    def __init__(self, trust: TrustView, tables: Tables) -> None:
+        self._trust = trust
+        self._geneses: dict[bytes, Genesis] = {}
+        self._logs: Table[_Log] = tables.open(
+            "heartbeats",
+            decode=lambda data: _Log(tuple(data[0]), {party: tuple(last) for party, last in data[1].items()}),
+            encode=lambda log: [log.newest, log.contacts],
+            cached=True,
+        )
+        self._decoded: dict[bytes, LogHeartbeats] = {}
+        """A cache for status queries, which are frequent and run beside taps."""
+
+    def open_log(self, log_id: bytes, genesis: Genesis) -> None:
+        if genesis.lane is Lane.TELEMETRY:
+            self._geneses[log_id] = genesis
+
+    def fold(self, batch: EntryBatch) -> None:
+        """Add a batch of the telemetry lane. Malformed heartbeats are ignored."""
+        for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+            if kind != Kind.HEARTBEAT:
+                continue
+            try:
+                heartbeat = decode_heartbeat(body)
+            except PeerError:
+                continue
+            log = self._logs.edit(batch.log_id, _Log)
+            log.newest = max(log.newest, (seq, entry_id, time_ms, body))
+            for contact in heartbeat.contacts:
+                ended = time_ms - 1000 * (heartbeat.skew_s + contact.age_s), int(contact.type)
+                log.contacts[contact.party] = max(ended, log.contacts.get(contact.party, ended))
+            if len(log.contacts) > HEARTBEAT_CONTACTS_MAX:
+                newest_first = sorted(log.contacts.items(), key=lambda item: (item[1], item[0]), reverse=True)
+                log.contacts = dict(newest_first[:HEARTBEAT_CONTACTS_MAX])
+            self._decoded.pop(batch.log_id, None)
+
+    def logs(self) -> Iterator[LogHeartbeats]:
+        """Yield the logs whose newest heartbeat is trusted, in no particular order."""
+        for log_id, genesis in self._geneses.items():
+            log = self._logs.get(log_id)
+            if log is not None and self._trust.counts(log_id, *log.newest[:2]):
+                if log_id not in self._decoded:
+                    contacts = (ReportedContact(party, ms, ContactType(n)) for party, (ms, n) in log.contacts.items())
+                    time_ms, heartbeat = log.newest[2], decode_heartbeat(log.newest[3])
+                    self._decoded[log_id] = LogHeartbeats(log_id, genesis, time_ms, heartbeat, tuple(sorted(contacts)))
+                yield self._decoded[log_id]
+
+    def money_heads(self) -> Iterator[tuple[int, bytes, int]]:
+        """Yield the author's serial, and the id and last seq of the money log that each newest heartbeat names."""
+        return ((log.device.serial, *log.newest.money) for log in self.logs() if log.newest.money is not None)

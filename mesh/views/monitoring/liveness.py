@@ -1,0 +1,133 @@
+"""Decide which devices are running, from their own entries and their peers' heartbeats (docs/spec/heartbeat.md).
+
+Each sign of life has a time and promises another within an interval. A device is active until its last promise is
+overdue. The loss of a link voids all earlier promises: a device that survived it reports that loss too.
+
+Timestamps are corrected for their authors' clock skew, and converted to the observer's clock. Those that are still
+implausible prove nothing.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.heartbeat import ContactType
+from mesh.entries.wristband_record import key_id
+from mesh.views.device_views import DeviceViews
+from mesh.views.monitoring.heartbeats import LogHeartbeats
+
+GRACE_MS: Final = 12_000
+"""The time allowed for a heartbeat to be signed and replicated, and for the errors of clocks."""
+DEFAULT_PROMISE_S: Final = 20
+"""Applies to the entries of a device without heartbeats, and to the orderly end of a link."""
+_PAST_MS_MAX: Final = 365 * 86_400_000
+_OWN_SKEW_MS_MAX: Final = 86_400_000
+"""The observer's own skew is assumed to last this long after it has stopped."""
+
+
+class _Sign(NamedTuple):
+    time_ms: int
+    is_loss: bool
+    promise_s: int
+    witness: DeviceCertificate | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceLiveness:
+    is_active: bool
+    heard_ms: int | None
+    last_peer: tuple[DeviceCertificate, int] | None
+    """The last device that was linked to it, and when."""
+
+
+class Liveness:
+    """The evidence at one moment.
+
+    Args:
+        observer: The serial of the device that holds `views`.
+        now_ms: The observer's clock.
+        linked: The serials of its current peers; None if it is not running.
+        stamps: A device's serial and the timestamp of its newest entry, for each log or for each device.
+    """
+
+    def __init__(
+        self,
+        views: DeviceViews,
+        observer: int,
+        now_ms: int,
+        linked: Collection[int] | None,
+        stamps: Iterable[tuple[int, int]],
+    ) -> None:
+        self._now_ms = now_ms
+        self.logs = list(views.heartbeats.logs())
+        self.newest = _newest_by_device(self.logs)
+        """The log with each device's newest heartbeat, by serial."""
+        own = self.newest.get(observer)
+        is_current = own is not None and -GRACE_MS <= now_ms - own.signed_ms <= _OWN_SKEW_MS_MAX
+        self._own_skew_ms = 1000 * own.newest.skew_s if own is not None and is_current else 0
+        self._serials = {key_id(device.log_key): device.serial for device in views.devices.all()}
+        self._signs: defaultdict[int, list[_Sign]] = defaultdict(list)
+        for log in self.logs:
+            self._add_heartbeats(log)
+        for serial, stamp_ms in stamps:
+            promise_s = self.newest[serial].newest.next_s if serial in self.newest else DEFAULT_PROMISE_S
+            self._add(serial, _Sign(stamp_ms - self.skew_ms(serial), False, promise_s))
+        self._stopped = observer if linked is None else None
+        if linked is not None:
+            self._signs[observer].append(_Sign(now_ms + 1, False, 0))
+            for serial in linked:
+                self._signs[serial].append(_Sign(now_ms + 1, False, 0, views.devices.by_serial(observer)))
+
+    def of(self, serial: int) -> DeviceLiveness:
+        signs = self._signs.get(serial, ())
+        if not signs:
+            return DeviceLiveness(False, None, None)
+        lost_ms = max((sign.time_ms for sign in signs if sign.is_loss), default=-1)
+        valid = (sign for sign in signs if sign.time_ms > lost_ms or sign.is_loss)
+        due_ms = max(sign.time_ms + 1000 * sign.promise_s for sign in valid)
+        witnessed = [(sign.witness, min(self._now_ms, sign.time_ms)) for sign in signs if sign.witness is not None]
+        return DeviceLiveness(
+            is_active=serial != self._stopped and self._now_ms <= due_ms + GRACE_MS,
+            heard_ms=min(self._now_ms, max(sign.time_ms for sign in signs)),
+            last_peer=max(witnessed, key=lambda contact: (contact[1], contact[0].name), default=None),
+        )
+
+    def serial_of(self, peer: bytes) -> int | None:
+        """Return the serial of the device with this key id."""
+        return self._serials.get(peer)
+
+    def skew_ms(self, serial: int) -> int:
+        """Return the clock skew that a device reported last."""
+        return 1000 * self.newest[serial].newest.skew_s if serial in self.newest else 0
+
+    def local_ms(self, corrected_ms: int) -> int | None:
+        """Convert a time that is corrected for its author's skew to the observer's clock; None if it is implausible."""
+        time_ms = corrected_ms + self._own_skew_ms
+        return min(time_ms, self._now_ms) if -GRACE_MS <= self._now_ms - time_ms <= _PAST_MS_MAX else None
+
+    def _add_heartbeats(self, log: LogHeartbeats) -> None:
+        promise_s = log.newest.next_s
+        self._add(log.device.serial, _Sign(log.time_ms, False, promise_s))
+        for link in log.newest.links:
+            self._add(self.serial_of(link.peer), _Sign(log.time_ms, False, promise_s, log.device))
+        for party, time_ms, kind in log.contacts:
+            is_loss = kind is ContactType.LOST
+            self._add(self.serial_of(party), _Sign(time_ms, is_loss, 0 if is_loss else DEFAULT_PROMISE_S, log.device))
+
+    def _add(self, serial: int | None, sign: _Sign) -> None:
+        if serial is not None and self.local_ms(sign.time_ms) is not None:
+            self._signs[serial].append(_Sign(sign.time_ms + self._own_skew_ms, *sign[1:]))
+
+
+def _newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
+    """A genesis lists the device's earlier logs, so time decides only between clones or after the loss of a disk."""
+    newest: dict[int, LogHeartbeats] = {}
+    for log in sorted(logs, key=lambda log: (len(log.genesis.known_heads), log.log_id)):
+        other = newest.setdefault(log.device.serial, log)
+        if any(head.log_id == other.log_id for head in log.genesis.known_heads) or log.time_ms > other.time_ms:
+            newest[log.device.serial] = log
+    return newest

@@ -1,0 +1,179 @@
+"""The night report's section on devices, links and couriers: what is running, and what reaches what."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Role
+from mesh.entries.heartbeat import ContactType
+from mesh.entries.latency_body import Distribution
+from mesh.limits import CARRYING_PHONES_MAX
+from mesh.views.device_views import DeviceViews
+from mesh.views.monitoring.liveness import Liveness
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
+
+LiveStatus: TypeAlias = Mapping[str, Any]
+"""The status document of a running program (docs/spec/status.md)."""
+
+
+@dataclass(frozen=True, slots=True)
+class PresenceSection:
+    devices: Mapping[int, Presence]
+    """Every known device, by serial."""
+    gateways: tuple[Gateway, ...]
+    links: tuple[Link, ...]
+    couriers: tuple[Courier, ...]
+    latency: TapLatency | None
+    newest_ms: int | None
+    """The last time that another device was heard."""
+    clock_skews_ms: Mapping[int, int | None]
+    """By serial: how far a device's clock is ahead; None if it is wrong by an unknown amount."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class _Visit:
+    time_ms: int
+    phone: bytes
+    serial: int
+
+
+def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -> PresenceSection:
+    views, own = holdings.views, holdings.certificate.serial
+    stamps = [(holdings.geneses[log_id].certificate.serial, ms) for log_id, ms in holdings.last_ms.items()]
+    linked = None if live is None else {int(peer["serial"]) for peer in live["peers"]}
+    liveness = Liveness(views, own, now_ms, linked, stamps)
+    visits = sorted(_phone_visits(views, liveness))
+    zones, last_visits = _zones(liveness, live), {visit.serial: visit for visit in visits}
+    devices = {
+        device.serial: _presence(liveness, device.serial, zones.get(device.serial), last_visits.get(device.serial))
+        for device in (holdings.certificate, *views.devices.all())
+    }
+    in_use = [device for device in views.devices.all() if device.serial not in views.trust.revocations]
+    heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
+    return PresenceSection(
+        devices=devices,
+        gateways=tuple(_gateways(in_use, devices, liveness)),
+        links=_links(devices, liveness, live, now_ms),
+        couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices)),
+        latency=_tap_latency(views),
+        newest_ms=max((ms for ms in heard if ms is not None), default=None),
+        clock_skews_ms={
+            serial: None if devices[serial].heard_ms is None else liveness.skew_ms(serial)
+            for serial, _ in stamps
+            if serial in liveness.newest
+        },
+    )
+
+
+def _presence(liveness: Liveness, serial: int, zone: str | None, visit: _Visit | None) -> Presence:
+    evidence = liveness.of(serial)
+    contacts = [] if visit is None else [Contact(_phone_name(visit.phone), True, visit.time_ms)]
+    if evidence.last_peer is not None:
+        contacts.append(Contact(evidence.last_peer[0].name, False, evidence.last_peer[1]))
+    reached_by = max(contacts, key=lambda contact: contact.time_ms, default=None)
+    return Presence(evidence.is_active, evidence.heard_ms, zone, reached_by)
+
+
+def _zones(liveness: Liveness, live: LiveStatus | None) -> dict[int, str]:
+    """A hello names the zone in ASCII, so a peer's own heartbeat is preferred."""
+    zones = {} if live is None else {int(peer["serial"]): peer["zone"] for peer in live["peers"]}
+    zones |= {serial: log.newest.zone for serial, log in liveness.newest.items()}
+    if live is not None and live["zone"]:
+        zones[int(live["serial"])] = live["zone"]
+    return zones
+
+
+def _gateways(
+    devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], liveness: Liveness
+) -> Iterator[Gateway]:
+    for device in devices:
+        log = liveness.newest.get(device.serial)
+        name, serial, evidence = device.name, str(device.serial), presence[device.serial]
+        if log is not None and (uplink := log.newest.uplink) is not None:
+            since_ms = None if uplink.down_s is None else liveness.local_ms(log.time_ms - 1000 * uplink.down_s)
+            yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
+        elif Role.GATEWAY in device.roles:
+            yield Gateway(name, serial, evidence, None, None, None)
+
+
+def _links(
+    presence: Mapping[int, Presence], liveness: Liveness, live: LiveStatus | None, now_ms: int
+) -> tuple[Link, ...]:
+    """Return the links between active devices, each as the end that reported last describes it."""
+    reports: dict[int, tuple[int, dict[int, int]]] = {}
+    for serial, log in liveness.newest.items():
+        if (time_ms := liveness.local_ms(log.time_ms)) is not None:
+            peers = ((liveness.serial_of(link.peer), link.lag_entries) for link in log.newest.links)
+            reports[serial] = time_ms, {peer: lag for peer, lag in peers if peer is not None}
+    if live is not None:
+        lags = {int(one["serial"]): one["they_lack"]["entries"] + one["we_lack"]["entries"] for one in live["peers"]}
+        reports[int(live["serial"])] = now_ms, lags
+    active = {serial for serial, evidence in presence.items() if evidence.is_active}
+    links = {
+        frozenset((serial, peer)): Link(str(min(serial, peer)), str(max(serial, peer)), lag, time_ms)
+        for serial, (time_ms, lags) in sorted(reports.items())
+        for peer, lag in lags.items()
+        if peer != serial and {serial, peer} <= active and (peer not in reports or reports[peer][0] <= time_ms)
+    }
+    return tuple(sorted(links.values(), key=lambda link: (link.first, link.second)))
+
+
+def _phone_visits(views: DeviceViews, liveness: Liveness) -> Iterator[_Visit]:
+    pickups = ((phone, serial, ms - liveness.skew_ms(serial)) for phone, serial, ms in views.carried.visits())
+    contacts = (
+        (contact.party, log.device.serial, contact.time_ms)
+        for log in liveness.logs
+        for contact in log.contacts
+        if contact.type is ContactType.PHONE
+    )
+    for phone, serial, corrected_ms in (*pickups, *contacts):
+        if (time_ms := liveness.local_ms(corrected_ms)) is not None:
+            yield _Visit(time_ms, phone, serial)
+
+
+def _phone_name(phone: bytes) -> str:
+    """Return the name that the phone's own page shows."""
+    return f"phone {phone.hex()[:4]}"
+
+
+def _phones(holdings: Holdings, visits: Iterable[_Visit], zones: Mapping[int, str]) -> Iterator[Courier]:
+    """Yield the phones, most recently seen first. `visits` is in ascending order of time."""
+    loads = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
+    logs = {load.phone: [log_id for log_id, _ in load.logs] for load in loads}
+    for visit in sorted({visit.phone: visit for visit in visits}.values(), reverse=True)[:CARRYING_PHONES_MAX]:
+        geneses = (holdings.geneses.get(log_id) for log_id in logs.get(visit.phone, ()))
+        authors = sorted({genesis.certificate.name for genesis in geneses if genesis is not None})
+        yield Courier(_phone_name(visit.phone), zones.get(visit.serial), visit.time_ms, tuple(authors))
+
+
+def _courier_devices(devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence]) -> Iterator[Courier]:
+    """Yield the couriers that have been heard. They do not report which entries they carry."""
+    for device in devices:
+        evidence = presence[device.serial]
+        if Role.COURIER in device.roles and evidence.heard_ms is not None:
+            yield Courier(device.name, evidence.zone, evidence.heard_ms, ())
+
+
+def _tap_latency(views: DeviceViews) -> TapLatency | None:
+    venue: Counter[int] = Counter()
+    p99s = []
+    for serial, bins in views.tap_durations.bins_by_device().items():
+        if (device := views.devices.by_serial(serial)) is not None:
+            venue.update(bins)
+            p99s.append((_distribution(bins).quantile_us(0.99), device.name))
+    if not p99s:
+        return None
+    taps = _distribution(venue)
+    p50, p90, p99, p999 = (round(taps.quantile_us(quantile) / 1000, 1) for quantile in (0.5, 0.9, 0.99, 0.999))
+    return TapLatency(taps.count, p50, p90, p99, p999, slowest_device=max(p99s)[1])
+
+
+def _distribution(bins: Mapping[int, int]) -> Distribution:
+    distribution = Distribution()
+    distribution.add_bins(bins)
+    return distribution
