@@ -19,6 +19,9 @@ from tests.programs import Line, Program, run_ok
 from tests.system.commands import COURIER, LOG, NODE
 
 LOOPBACK: Final = ("--interface", "127.0.0.1")
+NO_HEARTBEATS: Final = "--no-heartbeats"
+"""For tests that count stored entries exactly. Heartbeats add entries as time passes."""
+REPLICA_OPTIONS: Final = ("--json", NO_HEARTBEATS, *LOOPBACK)
 APPENDER: Final = "tests.system.appender:appender"
 _WORKER_TOKEN: Final = secrets.token_hex(8)
 
@@ -46,13 +49,13 @@ class Enrolled:
         trio.run(work)
 
     def node(self, *options: str, zone: str = "north") -> Program:
-        return Program(NODE, "run", "--dir", self.directory, "--zone", zone, "--json", *LOOPBACK, *options)
+        return Program(NODE, "run", "--dir", self.directory, "--zone", zone, *REPLICA_OPTIONS, *options)
 
     def courier(self, *options: str, zone: str = "north") -> Program:
-        return Program(COURIER, "run", "--dir", self.directory, "--zone", zone, "--json", *LOOPBACK, *options)
+        return Program(COURIER, "run", "--dir", self.directory, "--zone", zone, *REPLICA_OPTIONS, *options)
 
     def appender(self, *options: str, zone: str = "north") -> Program:
-        return Program(APPENDER, "--dir", self.directory, "--zone", zone, "--json", *LOOPBACK, *options)
+        return Program(APPENDER, "--dir", self.directory, "--zone", zone, *REPLICA_OPTIONS, *options)
 
     def logs(self) -> dict[str, list[str]]:
         """Return each stored log's entries in hexadecimal, by log id."""
