@@ -64,13 +64,7 @@ class CloneDemo:
     async def open_bars(self) -> None:
         """Start four bars and a top-up station in two zones, top up the wristbands and make a few sales."""
         self.stage.act("1. Four bars sell in two disconnected zones, without a server")
-        async with trio.open_nursery() as nursery:
-            for name in READERS:
-                nursery.start_soon(self._start_reader, self.event.readers[name])
-        for name in READERS:
-            others = {site.name for site in self.event.readers.values() if site.zone == self.event.readers[name].zone}
-            for other in sorted(others - {name}):
-                await self.readers[name].expect(event("met", peer=other), f"it synced with {other}")
+        await self.start_readers()
         self.stage.narrate("North: Till, Bar A and Bar B gossip their logs. South: Bar C and Bar D.")
         for wristband in self.event.wristbands:
             await self.tap("Till", wristband.image, "topup", wristband.top_up_minor)
@@ -80,6 +74,36 @@ class CloneDemo:
             price = self.next_price()
             await self.tap(bar, wristband.image, "sale", price)
             self.stage.narrate(f"{bar} approves {format_money(price)} from {wristband.name}.")
+
+    async def start_readers(self) -> None:
+        """Start all readers, and wait until those in each zone have synced."""
+        async with trio.open_nursery() as nursery:
+            for name in READERS:
+                nursery.start_soon(self._start_reader, self.event.readers[name])
+        for name in READERS:
+            for other in self.event.readers_in(self.event.readers[name].zone):
+                if other != name:
+                    await self.readers[name].expect(event("met", peer=other), f"it synced with {other}")
+
+    async def start_courier(self) -> ChildProcess:
+        """Start the courier in the north, and wait until it has that zone's logs."""
+        courier = await self.children.start(
+            "Courier", "courier", "run", "--dir", str(self.event.courier), "--zone", NORTH, *LOOPBACK_OPTIONS
+        )
+        await self._wait_until_synced(courier, self.event.readers_in(NORTH), 0)
+        return courier
+
+    async def walk(self, courier: ChildProcess, zone: str) -> None:
+        """Move the courier, and wait until it has synced with the readers there."""
+        await self._wait_until_synced(courier, self.event.readers_in(zone), await courier.send_line(f"walk {zone}"))
+
+    async def start_gateway(self, *options: str) -> ChildProcess:
+        """Start the settlement service, and a gateway in the north that forwards to it."""
+        service_options = ("--dir", str(self.event.settlement), "--listen", f"{LOOPBACK}:0", "--json")
+        service = await self.children.start("Settlement", "settlement", "run", *service_options)
+        address = (await service.expect(event("ready"), "it is ready")).fields["address"]
+        options = ("--dir", str(self.event.gateway), "--zone", NORTH, "--upstream", address, *options)
+        return await self.children.start("Gateway", "gateway", "run", *options, *self._network_options())
 
     async def _start_reader(self, site: DemoReader) -> None:
         options = ("--dir", str(site.directory), "--zone", site.zone, "--device", site.antenna)
@@ -110,20 +134,18 @@ class CloneDemo:
     async def courier_walks(self) -> None:
         """Carry the logs south and back with a courier, so that both bars detect the double spend."""
         self.stage.act("3. A courier carries the logs between the zones")
-        courier = await self.children.start(
-            "Courier", "courier", "run", "--dir", str(self.event.courier), "--zone", NORTH, *LOOPBACK_OPTIONS
-        )
-        await self._wait_until_synced(courier, ("Till", "Bar A", "Bar B"), 0)
+        courier = await self.start_courier()
         self.stage.narrate("The courier copies the north's logs and walks south.")
-        await self._walk(courier, SOUTH, "Bar C", ("Bar C", "Bar D"))
+        await self.walk_until_detected(courier, SOUTH, "Bar C")
         self.stage.narrate("The courier walks back north with the south's logs.")
-        await self._walk(courier, NORTH, "Bar A", ("Till", "Bar A", "Bar B"))
+        await self.walk_until_detected(courier, NORTH, "Bar A")
 
-    async def _walk(self, courier: ChildProcess, zone: str, bar: str, zone_readers: tuple[str, ...]) -> None:
+    async def walk_until_detected(self, courier: ChildProcess, zone: str, bar: str) -> None:
+        """Move the courier, and wait until `bar` reports the double spend."""
+        zone_readers = self.event.readers_in(zone)
         marks = {name: len(self.readers[name].output) for name in zone_readers}
-        mark = await courier.send_line(f"walk {zone}")
+        await self.walk(courier, zone)
         conflict = await self.readers[bar].expect(event("conflict"), "a wristband was spent twice", since=marks[bar])
-        await self._wait_until_synced(courier, zone_readers, mark)
         # Measure from the courier's first contact with any reader in the zone, which gossips to the rest.
         met = [
             await self.readers[name].expect(
@@ -183,7 +205,7 @@ class CloneDemo:
         """Try the clone at a third bar, still without a gateway. It is declined only if the logs were carried there."""
         self.stage.act("4. The clone tries a third bar")
         price = self.event.clone_price_minor
-        line = await self._try_tap("Bar D", self.clone_image, "sale", price)
+        line = await self.try_tap("Bar D", self.clone_image, "sale", price)
         if line.event == "green":
             self.observed.third_tap_green = True
             self.stage.narrate("APPROVED at Bar D: no courier has brought it the north's logs.")
@@ -195,11 +217,7 @@ class CloneDemo:
         """Crash and restart a reader during a tap, then forward all logs twice to show idempotent settlement."""
         self.stage.act("5. A reader crashes, then the gateway comes online")
         await self._power_cut("Bar B", self.event.wristbands[1], self.next_price())
-        service_options = ("--dir", str(self.event.settlement), "--listen", f"{LOOPBACK}:0", "--json")
-        service = await self.children.start("Settlement", "settlement", "run", *service_options)
-        address = (await service.expect(event("ready"), "it is ready")).fields["address"]
-        options = ("--dir", str(self.event.gateway), "--zone", NORTH, "--upstream", address)
-        gateway = await self.children.start("Gateway", "gateway", "run", *options, *self._network_options())
+        gateway = await self.start_gateway()
         await self._wait_until_synced(gateway, READERS, 0)
         await self._wait_until_forwarded(gateway)
         self.observed.ledger_before_resend = await read_ledger(self.event)
@@ -251,14 +269,14 @@ class CloneDemo:
 
     async def tap(self, bar: str, image: Path, order: str, amount_minor: int) -> OutputLine:
         """Enter an order and pay it with a wristband. Raises :class:`DemoFailed` unless it is approved."""
-        line = await self._try_tap(bar, image, order, amount_minor)
+        line = await self.try_tap(bar, image, order, amount_minor)
         if line.event != "green":
             raise DemoFailed(
                 f"{order} of {format_money(amount_minor)} at {bar} was declined: {line.fields.get('staff')}"
             )
         return line
 
-    async def _try_tap(self, bar: str, image: Path, order: str, amount_minor: int) -> OutputLine:
+    async def try_tap(self, bar: str, image: Path, order: str, amount_minor: int) -> OutputLine:
         reader = self.readers[bar]
         async with self._present(bar, image):
             mark = await reader.send_line(f"{order} {amount_minor / 100:.2f}")

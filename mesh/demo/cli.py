@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 import click
+import trio
 
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
@@ -18,6 +19,8 @@ from mesh.demo.phone import local_address
 from mesh.demo.play import PANELS, last_line, play_demo, raise_for_failures
 from mesh.demo.processes import DemoFailed
 from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
+from mesh.demo.watch import watch_demo
+from mesh.shell.system.output import Output
 
 
 @click.command()
@@ -29,6 +32,7 @@ from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
 @click.option(
     "--fiscal", is_flag=True, help="Run the fiscal demo instead: French tax reporting through a day-long outage."
 )
+@click.option("--watch", is_flag=True, help="Keep the venue running with its live dashboard, until Ctrl-C.")
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option(
@@ -37,7 +41,9 @@ from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
     default=Path(),
     help="Directory for case.cbor and venue.pem.  [default: current directory]",
 )
-def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, verbose: bool, as_json: bool) -> None:
+def demo(
+    seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, watch: bool, verbose: bool, as_json: bool
+) -> None:
     """Catch a cloned wristband offline, with real processes on loopback.
 
     Runs four bars, a courier, a gateway and a settlement service. Writes the double-spend proof to case.cbor and the
@@ -51,6 +57,12 @@ def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, v
         raise click.UsageError("--fiscal cannot be combined with --phone or --no-courier")
     if phone and no_courier:
         raise click.UsageError("--phone and --no-courier cannot be combined")
+    if watch and (fiscal or phone or no_courier):
+        raise click.UsageError("--watch cannot be combined with --fiscal, --phone or --no-courier")
+    if watch:
+        with exit_on_error():
+            trio.run(watch_demo, seed, stage, Output(as_json))
+        return
     if fiscal:
         _run_fiscal_demo(seed, stage, as_json=as_json)
         return

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import random
 import socket
-from contextlib import ExitStack
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import Role
-from mesh.demo.processes import run
+from mesh.demo.processes import DemoFailed, run
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.venue import accept_response, build_bootstrap, enrol
@@ -27,6 +27,8 @@ PRICES_MINOR: Final = (350, 450, 650, 800)
 TOP_UPS_MINOR: Final = (3000, 4000, 5000)
 CLONE_PRICE_MINOR: Final = (650, 500, 700, 800)
 """Prices for the double spend. The default seed selects the first."""
+_WRISTBAND_PORTS: Final = range(10_000, 20_000)
+"""Below the ephemeral port range."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,9 @@ class DemoEvent:
     root: Path
     clone_price_minor: int
     prices_minor: list[int]
+
+    def readers_in(self, zone: str) -> tuple[str, ...]:
+        return tuple(reader.name for reader in self.readers.values() if reader.zone == zone)
 
 
 def plan_event(directory: Path, seed: int) -> DemoEvent:
@@ -122,11 +127,26 @@ async def _enrol_devices(event: DemoEvent, venue: Path) -> None:
 
 
 def free_udp_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) for _ in range(count)]
-        for sock in sockets:
-            sock.bind((LOOPBACK, 0))
-        return [int(sock.getsockname()[1]) for sock in sockets]
+    """Reserve ports for emulated wristbands until this process exits.
+
+    A port is bound only while a wristband is presented. In between, the kernel does not hand it out, because it is not
+    ephemeral, and other demos skip it, because this process keeps the TCP port of the same number.
+    """
+    ports = list(islice(filter(_reserve_port, random.sample(_WRISTBAND_PORTS, len(_WRISTBAND_PORTS))), count))
+    if len(ports) < count:
+        raise DemoFailed(f"too few ports are free between {_WRISTBAND_PORTS[0]} and {_WRISTBAND_PORTS[-1]}")
+    return ports
+
+
+def _reserve_port(port: int) -> bool:
+    with socket.socket(type=socket.SOCK_DGRAM) as probe, socket.socket() as reservation:
+        try:
+            probe.bind((LOOPBACK, port))
+            reservation.bind((LOOPBACK, port))
+        except OSError:
+            return False
+        reservation.detach()
+        return True
 
 
 def format_money(minor: int) -> str:

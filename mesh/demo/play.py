@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import tempfile
-from contextlib import nullcontext
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import trio
 
 from mesh.demo.acts import READERS, CloneDemo, read_ledger
-from mesh.demo.event import LOOPBACK, format_money, plan_event, set_up
+from mesh.demo.event import LOOPBACK, DemoEvent, format_money, plan_event, set_up
 from mesh.demo.figures import count_lost_entries, double_spends, read_proofs, read_reader_logs, read_replica_digest
 from mesh.demo.phone import open_proxy
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup
@@ -36,21 +38,35 @@ async def play_demo(seed: int, stage: Stage, *, with_courier: bool, phone_at: st
 
     With `phone_at`, a phone connects to that local address and replaces the courier. On loopback, a browser stands in.
     """
+    async with create_event(seed, stage) as event:
+        async with open_processes(stage) as children:
+            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)
+            async with open_proxy(phone_at) if phone_at else nullcontext() as demo.proxy:
+                await _run_acts(demo)
+        return await _evaluate(demo)
+
+
+@asynccontextmanager
+async def create_event(seed: int, stage: Stage) -> AsyncIterator[DemoEvent]:
+    """Create the venue in a temporary directory, which is deleted after the block."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = plan_event(Path(scratch), seed)
         stage.act("0. Before doors: the office creates the event")
         await set_up(event)
         stage.narrate("Each device generates its own keys and receives a certificate.")
-        async with trio.open_nursery() as nursery:
-            children = ProcessGroup(nursery, lambda child, line: _show(stage, child, line))
-            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)
-            try:
-                async with open_proxy(phone_at) if phone_at else nullcontext() as demo.proxy:
-                    await _run_acts(demo)
-            finally:
-                await children.stop_all()
-            nursery.cancel_scope.cancel()
-        return await _evaluate(demo)
+        yield event
+
+
+@asynccontextmanager
+async def open_processes(stage: Stage) -> AsyncIterator[ProcessGroup]:
+    """Yield a group whose output goes to `stage`, and whose processes are stopped after the block."""
+    async with trio.open_nursery() as nursery:
+        children = ProcessGroup(nursery, partial(_show, stage))
+        try:
+            yield children
+        finally:
+            await children.stop_all()
+        nursery.cancel_scope.cancel()
 
 
 async def _run_acts(demo: CloneDemo) -> None:

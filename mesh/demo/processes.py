@@ -157,6 +157,13 @@ class ProcessGroup:
         self.nursery.start_soon(child.read_output)
         return child
 
+    def discard_output(self) -> None:
+        """Forget all output so far. Earlier values of `since` become invalid."""
+        self.history.clear()
+        for child in self.running:
+            child.output.clear()
+            child.errors.clear()
+
     async def stop_all(self) -> None:
         with trio.CancelScope(shield=True):
             async with trio.open_nursery() as nursery:

@@ -64,6 +64,7 @@ def test_problems_and_remedies_fit_the_first_screen_at_six_readers_and_at_200(br
             assert page.run("document.documentElement.scrollWidth") <= width
 
 
+@pytest.mark.full
 def test_an_update_keeps_the_scroll_position_and_open_details(browser, tmp_path):
     reports = [festival_night()]
     with serving(tmp_path, lambda: reports[-1]) as endpoint:

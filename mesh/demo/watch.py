@@ -1,0 +1,131 @@
+"""`tapmesh demo --watch`: the clone demo's venue with its dashboard, repeating one story until it is stopped.
+
+The gateway has no mDNS and knows only the north's addresses, so the south's logs reach it by courier alone.
+"""
+
+from __future__ import annotations
+
+import itertools
+import signal
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from mesh.demo.acts import CloneDemo
+from mesh.demo.event import LOOPBACK, NORTH, SOUTH, format_money
+from mesh.demo.play import create_event, open_processes
+from mesh.demo.processes import ChildProcess, DemoFailed, event, run
+from mesh.demo.stage import Stage
+from mesh.shell.system.output import Output
+
+STEP_S: Final = 4.0
+"""The time between two sales, in which the dashboard shows the first."""
+_TOP_UP_MINOR: Final = 6000
+"""Enough for a guest's seven sales at the highest price."""
+
+
+async def watch_demo(seed: int, stage: Stage, output: Output) -> None:
+    """Run until Ctrl-C or a request to terminate. `output` receives the events for `--json`."""
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_play, seed, stage, output)
+            await anext(signals)
+            nursery.cancel_scope.cancel()
+
+
+async def _play(seed: int, stage: Stage, output: Output) -> None:
+    async with create_event(seed, stage) as venue, open_processes(stage) as children:
+        demo = CloneDemo(venue, stage, children, with_courier=True)
+        dashboard = await children.start(
+            "Dashboard", "dashboard", str(venue.gateway), "--listen", f"{LOOPBACK}:0", "--json"
+        )
+        address = (await dashboard.expect(event("ready"), "it is ready")).fields["address"]
+        output.emit("dashboard", None, address=address, directory=str(venue.gateway))
+        stage.act(f"Open the dashboard: {address}")
+        stage.narrate(f"It shows what the gateway knows, as does: tapmesh night {venue.gateway}")
+        courier = await _open_venue(demo)
+        for number in itertools.count(1):
+            await _Round(demo, courier, output, number).play()
+            children.discard_output()
+            stage.act(f"The story repeats until Ctrl-C. Dashboard: {address}")
+
+
+async def _open_venue(demo: CloneDemo) -> ChildProcess:
+    """Start every device, and return the courier after it has introduced the south to the gateway."""
+    await demo.start_readers()
+    peers: list[str] = []
+    for name in demo.event.readers_in(NORTH):
+        ready = await demo.readers[name].expect(event("ready"), "it is ready")
+        peers += "--peer", f"{LOOPBACK}:{ready.fields['port']}"
+    await demo.start_gateway("--no-mdns", *peers)
+    demo.stage.narrate("North: Till, Bar A, Bar B and the gateway. South: Bar C and Bar D.")
+    courier = await demo.start_courier()
+    await demo.walk(courier, SOUTH)
+    await trio.sleep(STEP_S)
+    await demo.walk(courier, NORTH)
+    return courier
+
+
+@dataclass(frozen=True, slots=True)
+class _Round:
+    """One telling of the story, with new wristbands."""
+
+    demo: CloneDemo
+    courier: ChildProcess
+    output: Output
+    number: int
+
+    async def play(self) -> None:
+        guest, original, clone = (self._image(name) for name in ("guest", "original", "clone"))
+        await self._partition(guest, original)
+        await self._clone(original, clone)
+        await self._walk(guest)
+        await self._catch(guest, clone)
+        for image in (guest, original, clone):
+            image.unlink()
+
+    def _image(self, name: str) -> Path:
+        return self.demo.event.directory / f"{name}-{self.number}.json"
+
+    async def _partition(self, guest: Path, original: Path) -> None:
+        self._begin("partition", "1. The south is cut off, and keeps selling")
+        for image in (guest, original):
+            await self.demo.tap("Till", image, "topup", _TOP_UP_MINOR)
+        self.demo.stage.narrate("Sales in the north reach the ledger at once. The south falls silent.")
+        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D")
+
+    async def _clone(self, original: Path, clone: Path) -> None:
+        self._begin("clone", "2. A wristband is cloned")
+        await run("wristband", "clone", str(original), str(clone))
+        await self._sell(original, "Bar A")
+        await self._sell(clone, "Bar C")
+        self.demo.stage.narrate("Original and clone both paid: neither zone has the other's logs.")
+
+    async def _walk(self, guest: Path) -> None:
+        self._begin("walk", "3. The courier walks south, out of the gateway's sight")
+        await self.demo.walk_until_detected(self.courier, SOUTH, "Bar C")
+        await self._sell(guest, "Bar B", "Bar D")
+
+    async def _catch(self, guest: Path, clone: Path) -> None:
+        self._begin("return", "4. The courier returns, and the dashboard shows the clone")
+        await self.demo.walk_until_detected(self.courier, NORTH, "Bar A")
+        line = await self.demo.try_tap("Bar D", clone, "sale", self.demo.next_price())
+        if line.fields.get("reason") != "held":
+            raise DemoFailed("Bar D did not decline the clone as blocked")
+        self.demo.stage.narrate("The clone is DECLINED at Bar D, still offline.")
+        self.output.emit("caught", None, round=self.number)
+        await self._sell(guest, "Bar B")
+        await trio.sleep(3 * STEP_S)
+
+    def _begin(self, step: str, title: str) -> None:
+        self.output.emit("step", None, round=self.number, step=step)
+        self.demo.stage.act(title)
+
+    async def _sell(self, image: Path, *bars: str) -> None:
+        for bar in bars:
+            price = self.demo.next_price()
+            await self.demo.tap(bar, image, "sale", price)
+            self.demo.stage.narrate(f"{bar} approves {format_money(price)}.")
+            await trio.sleep(STEP_S)
