@@ -13,6 +13,9 @@ class SavedInMemory:
     def read(self, table, key):
         return self.values[table, key]
 
+    def scan(self, table):
+        return ((key, self.read(table, key)) for key in self.keys(table))
+
     def updated(self, changes):
         values = self.values | {(name, key): value for name, key, value in changes}
         return SavedInMemory((place, value) for place, value in values.items() if value is not None)

@@ -35,6 +35,7 @@ from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.night.closes import ClosesView, Signed
 from mesh.views.register.vouchers import VouchersView
+from mesh.views.sales.running_totals import RunningTotalsView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
@@ -80,6 +81,7 @@ class DeviceViews:
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
+        self.totals = RunningTotalsView(root, own_logs, tables)
         self.open_bars = OpenBarsView(tables)
         self.heartbeats = HeartbeatsView(self.trust, tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
@@ -115,6 +117,7 @@ class DeviceViews:
         if genesis.lane is Lane.MONEY:
             if genesis.certificate.roles & SELLING:
                 self.vouchers.fold(run)
+                self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
             return self.cards.fold(run)
         self.trust.fold(run)

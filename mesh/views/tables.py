@@ -26,6 +26,9 @@ class SavedTables(Protocol):
     def read(self, table: str, key: bytes) -> bytes:
         """Return the encoded value of a saved key."""
 
+    def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all keys of a table with their encoded values. This may take as long as reading all tables."""
+
 
 def _unchanged(value: Any) -> Any:
     return value
@@ -121,6 +124,14 @@ class Table(Generic[_Value]):
 
     def items(self) -> Iterator[tuple[bytes, _Value]]:
         return ((key, self[key]) for key in self)
+
+    def scan(self) -> Iterator[tuple[bytes, _Value]]:
+        """Like :meth:`items`, but faster for a large table. No checkpoint may be saved meanwhile."""
+        newer = self._saving | self.changed
+        for key, encoded in () if self._saved is None or not self._keys else self._saved.scan(self._name):
+            if key not in newer:
+                yield key, self._decode(cbor2.loads(encoded))
+        yield from ((key, value) for key, value in newer.items() if value is not None)
 
     def begin_save(self) -> None:
         # Changes remain from a save that failed, if there was one.

@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from tests.property.evening import exports, office_reports, register_reports
+from tests.property.evening import exports, night_report, office_reports, register_reports
 from tests.property.evening.outcome import Outcome
 from tests.property.evening.play import play_evening
 
@@ -22,6 +22,7 @@ CHECKS = (
     office_reports.check_takings_by_bar_and_hour,
     office_reports.check_takings_by_product_and_wristband,
     office_reports.check_takings_by_cashier_and_vat_rate,
+    night_report.check_night_amounts,
     exports.check_fiscal_closings,
     exports.check_backend,
 )

@@ -132,8 +132,25 @@ class CheckpointFile:
             for checksum, value in list(rows):
                 if isinstance(value, bytes) and checksum == _checksum(number, table, key, value):
                     return value
+        raise self._unreadable()
+
+    def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
+        """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe."""
+        count = 0
+        with suppress(StorageError, TypeError):
+            query = "SELECT number, key, checksum, value FROM item WHERE name = ?"
+            rows: Iterator[Any] = self._open_reader().read(query, (table,))
+            for number, key, checksum, value in rows:
+                if checksum != _checksum(number, table, key, value):
+                    break
+                count += 1
+                yield key, value
+        if count != len(self.keys(table)):
+            raise self._unreadable()
+
+    def _unreadable(self) -> CheckpointUnusable:
         self._delete_files()
-        raise CheckpointUnusable(
+        return CheckpointUnusable(
             f"{self.path} became unreadable. It is only a cache, and no sale is affected: the next start rebuilds it"
         )
 

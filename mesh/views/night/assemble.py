@@ -10,13 +10,12 @@ from mesh.errors import LocalError
 from mesh.views.night.bars import describe_bar, unsettled_problems
 from mesh.views.night.completeness import NightProgress, measure_nights
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.money import money_section
 from mesh.views.night.nights import current_night, find_nights
 from mesh.views.night.presence import presence_section
 from mesh.views.night.presence_problems import presence_problems
 from mesh.views.night.report import (
-    DeviceMoney,
     EarlierNight,
-    MoneyPlaces,
     NightReport,
     Observer,
     Problem,
@@ -45,8 +44,9 @@ def night_report(
     if not 1 <= number <= len(nights):
         raise NoSuchNight(f"night {number} has not begun: this device knows of nights 1 to {len(nights)}")
     *earlier, progress = measure_nights(holdings, nights[:number], active)
+    money = money_section(holdings, nights, number, wording)
     described = [
-        describe_bar(device, presence.devices[device.part.device.serial], DeviceMoney(), wording)
+        describe_bar(device, presence.devices[serial := device.part.device.serial], money.devices[serial], wording)
         for device in progress.devices
     ]
     bars = tuple(bar for bar, _ in described)
@@ -55,6 +55,7 @@ def night_report(
         *presence_problems(holdings, presence, live, wording, is_complete=is_complete),
         *(problem for _, problem in described if problem is not None),
         *unsettled_problems(bars),
+        *money.problems,
         *_night_problems(earlier, bars, number),
     ]
     return NightReport(
@@ -74,9 +75,9 @@ def night_report(
         gateways=presence.gateways,
         links=presence.links,
         couriers=presence.couriers,
-        money=MoneyPlaces(),
-        drawers=(),
-        losses=(),
+        money=money.places,
+        drawers=money.drawers,
+        losses=money.losses,
         cases=(),
         latency=presence.latency,
     )

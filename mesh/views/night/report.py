@@ -59,7 +59,10 @@ class Presence:
 
 @dataclass(frozen=True, slots=True)
 class DeviceMoney:
-    """The money recorded by one selling device."""
+    """The money that one selling device has recorded during the event.
+
+    The first three amounts add up all taps and other payments, including refunds and payouts, as `tapmesh status` does.
+    """
 
     held_minor: int = 0
     """The amount in the entries that are stored here."""
@@ -67,6 +70,10 @@ class DeviceMoney:
     """The part of `held_minor` that the ledger has not acknowledged."""
     missing_minor: int = 0
     """A lower bound for the amount in entries that are not stored here."""
+    sales_minor: int = 0
+    """The stored sales less refunds, by all payment methods."""
+    top_ups_minor: int = 0
+    """The stored top-ups less payouts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,13 +133,22 @@ class Courier:
 
 @dataclass(frozen=True, slots=True)
 class MoneyPlaces:
-    """The event's money so far. The last four amounts are disjoint: each record counts where it has come furthest."""
+    """The event's money so far.
+
+    The four places after the first divide the sales less refunds, by all payment methods. Each sale counts where its
+    entry has come furthest.
+    """
 
     on_wristbands_minor: int = 0
+    """The balances according to the stored entries."""
     at_bars_minor: int = 0
+    """This includes the sales that only wristband records show."""
     on_phones_minor: int = 0
     at_gateway_minor: int = 0
     in_ledger_minor: int = 0
+    top_ups_minor: int = 0
+    """The stored top-ups less payouts."""
+    unsettled_top_ups_minor: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +168,7 @@ class Loss:
     """An amount that the venue bears, or that waits in suspense."""
 
     account: str
-    """Either "loss" or "suspense"."""
+    """The ledger's "loss", "suspense" or "borne_by_venue"; or "unposted", for a possible loss that is in none."""
     reason: str
     """A stable identifier for programs, such as "double_spend"."""
     text: str

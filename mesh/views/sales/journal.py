@@ -133,7 +133,7 @@ class Journal:
             earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
             self._unmatched[tap_id] = account, earlier_minor + sign * amount_minor, quantity, cashier, time_ms
             return ()
-        postings = _cash_tap_postings(operation, amount_minor, supplement)
+        postings = tap_postings(operation, amount_minor, supplement)
         return (JournalRecord(self._shift, cashier, time_ms, postings),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
@@ -158,10 +158,9 @@ class Journal:
             return ()
         if supplement is not None:
             till = replace(till, amount_minor=till.amount_minor + supplement.excess_minor)
-        postings: Postings = ()
-        if (sign := _CASH_MOVEMENT_SIGNS.get(till.what)) is not None:
-            postings = transfer(PaymentMethod.CASH, sign * till.amount_minor, SalesAccount.CASH_MOVEMENTS)
-        record = JournalRecord(self._shift, till.cashier, time_ms, postings, till=till)
+        record = JournalRecord(
+            self._shift, till.cashier, time_ms, till_postings(till.what, till.amount_minor), till=till
+        )
         if till.closing is None:
             return (record,)
         records = (*self.flush(), record)
@@ -180,8 +179,11 @@ class Journal:
 
 
 @lru_cache(maxsize=1024)
-def _cash_tap_postings(operation: int, amount_minor: int, supplement: Supplement | None) -> Postings:
-    """Return the postings of a top-up or payout, of which a few amounts make up most. A reissue has none."""
+def tap_postings(operation: int, amount_minor: int, supplement: Supplement | None) -> Postings:
+    """Return the postings of a tap without a receipt. A reissue has none. Cached, because a few amounts recur."""
+    if operation in _PAYMENT_OPERATIONS:
+        account, sign, quantity = _PAYMENT_OPERATIONS[operation]
+        return transfer(PaymentMethod.WRISTBAND, sign * amount_minor, account, quantity)
     facts = supplement or Supplement(0)
     if operation in CASH_IN_OPERATIONS:
         postings = transfer(facts.method, amount_minor, SalesAccount.TOP_UPS, 1)
@@ -190,6 +192,12 @@ def _cash_tap_postings(operation: int, amount_minor: int, supplement: Supplement
     else:
         return ()
     return postings + rounding_postings(facts.rounding_minor)
+
+
+def till_postings(action: TillAction, amount_minor: int) -> Postings:
+    """Return the postings of a TILL entry. Only cash that is put in or taken out has any."""
+    sign = _CASH_MOVEMENT_SIGNS.get(action)
+    return () if sign is None else transfer(PaymentMethod.CASH, sign * amount_minor, SalesAccount.CASH_MOVEMENTS)
 
 
 def post_shifts(entries: Iterable[Fields], journal: Journal | None = None) -> Iterator[list[JournalRecord]]:

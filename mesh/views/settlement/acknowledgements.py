@@ -28,7 +28,7 @@ from mesh.core.acknowledgement import (
     encode_origin,
     peek_head,
 )
-from mesh.core.acknowledgement_batch import decode_acknowledgement_batch
+from mesh.core.acknowledgement_batch import AcknowledgedHead, batch_of_one, decode_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
@@ -228,6 +228,20 @@ class AcknowledgementsView:
     def safe_seq(self, log_id: bytes) -> int:
         """Return the seq of the log's last settled entry, or -1."""
         return min((self._settled_seq(service, log_id) for service in self._trusted()), default=-1)
+
+    def acknowledged_logs(self) -> set[bytes]:
+        """Return the ids of the logs with a verified acknowledgement, including logs that are not stored here."""
+        return self._heads.log_ids()
+
+    def settled_head(self, log_id: bytes) -> AcknowledgedHead | None:
+        """Return the statement behind :meth:`safe_seq`, or None if no entry of the log is settled."""
+        if (seq := self.safe_seq(log_id)) < 0:
+            return None
+        keys = (key for service in self._trusted() for key in service.live.values())
+        key = next(key for key in keys if self._heads.seq(key, log_id) == seq)
+        proof, is_individual = self._heads.proof(key, log_id), self._heads.individual(key, log_id)[0] == seq
+        batch = batch_of_one(decode_acknowledgement(proof)) if is_individual else decode_acknowledgement_batch(proof)
+        return next(head for head in batch.heads if head.log_id == log_id)
 
     @property
     def own_progress(self) -> int:

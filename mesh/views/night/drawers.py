@@ -1,0 +1,114 @@
+"""The cash drawers of a night, and their problems (docs/spec/sales.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from typing import Final, NamedTuple
+
+from mesh.core.kinds import Lane
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.registers import MoneyLog
+from mesh.views.night.report import Drawer, Problem, Severity
+from mesh.views.night.wording import Wording
+
+LISTED_MAX: Final = 5
+"""The most drawers that get a problem of their own, for each kind of problem. The others share one."""
+
+_RECOUNT: Final = "Count it again, and compare the Z report's payouts and withdrawals with the cashier's notes."
+_COUNT: Final = "Count the cash, and type 'count' with the amount there."
+
+
+class DrawerShift(NamedTuple):
+    """A drawer, and the logs with its float and cash movements; if there are none, the log with its count."""
+
+    drawer: Drawer
+    log_ids: AbstractSet[bytes]
+
+
+def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog]) -> Iterator[DrawerShift]:
+    """Yield each counted shift of a register, and then the open one if it has a float or has moved cash.
+
+    While entries may be missing, a count is compared with the amount that the register itself expected.
+    """
+    name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
+    expected_minor, used_in, is_whole = 0, set[bytes](), True
+    for log in logs:
+        is_whole = is_whole and _has_earlier_logs(holdings, log)
+        for _, last_seq, totals, _, cash_count in log.runs:
+            if totals and totals.cash_postings:
+                expected_minor += totals.cash_minor
+                used_in.add(log.log_id)
+            if cash_count is None:
+                continue
+            found_minor, z, signed_expected_minor = cash_count
+            if z:
+                if not is_whole or last_seq > holdings.held_seq(log.log_id):
+                    expected_minor = signed_expected_minor
+                drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
+                yield DrawerShift(drawer, used_in or {log.log_id})
+            expected_minor, used_in = found_minor, set() if z else {*used_in, log.log_id}
+    if used_in:
+        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
+
+
+def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
+    """Return True if the money logs that the genesis lists are stored in full. An unknown log may be one."""
+    return all(
+        holdings.held_seq(head.log_id) >= head.seq
+        or (head.log_id in holdings.geneses and holdings.geneses[head.log_id].lane is not Lane.MONEY)
+        for head in log.genesis.known_heads
+    )
+
+
+def drawers_of_night(
+    shifts: Iterable[DrawerShift], earlier_logs: AbstractSet[bytes], later_logs: AbstractSet[bytes]
+) -> list[Drawer]:
+    """Select the shifts that were in use during a night, and the earlier ones that are still not counted."""
+    return [
+        drawer
+        for drawer, log_ids in shifts
+        if not log_ids <= later_logs and (drawer.z is None or not log_ids <= earlier_logs)
+    ]
+
+
+def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:
+    """Yield the differences, and the uncounted drawers of the devices whose serials are in `closed`."""
+    differences = [
+        Problem(
+            "drawer_difference",
+            Severity.WARNING,
+            drawer.device,
+            f"The drawer of {drawer.device} is {wording.money(abs(amount))} {'short' if amount < 0 else 'over'} "
+            f"(Z {drawer.z}).",
+            _RECOUNT,
+            amount,
+        )
+        for drawer in drawers
+        if (amount := drawer.difference_minor)
+    ]
+    uncounted = [
+        Problem(
+            "drawer_not_counted",
+            Severity.WARNING,
+            drawer.device,
+            f"{drawer.device} has closed, but its drawer is not counted. It should hold "
+            f"{wording.money(drawer.expected_minor)}.",
+            _COUNT,
+            drawer.expected_minor,
+        )
+        for drawer in drawers
+        if drawer.z is None and drawer.serial in closed
+    ]
+    yield from _largest(differences, "are short or over", wording)
+    yield from _largest(uncounted, "of closed bars are not counted", wording)
+
+
+def _largest(problems: Sequence[Problem], predicate: str, wording: Wording) -> Iterator[Problem]:
+    ordered = sorted(problems, key=lambda problem: -abs(problem.amount_minor or 0))
+    listed = LISTED_MAX if len(ordered) > LISTED_MAX + 1 else len(ordered)
+    yield from ordered[:listed]
+    if rest := ordered[listed:]:
+        subject, amount = f"{len(rest)} more drawers", sum(problem.amount_minor or 0 for problem in rest)
+        text = f"{subject} {predicate}, {wording.money(amount)} in total. The list of drawers has them."
+        yield Problem(rest[0].code, Severity.WARNING, subject, text, rest[0].remedy, amount)

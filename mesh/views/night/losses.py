@@ -1,0 +1,110 @@
+"""The event's losses and suspense items, each with its reason, and the problems that summarise them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.report import Loss, Problem, Severity
+from mesh.views.night.wording import Wording
+from mesh.views.night.wristbands import AttributedLoss
+from mesh.views.register.voucher_number import group_digits
+from mesh.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
+from mesh.views.wristbands.number import wristband_number
+
+ITEMS_PER_REASON_MAX: Final = 50
+"""The smaller items beyond this number are listed as one, so that the sums stay exact."""
+
+_DECIDE: Final = "See 'tapmesh cases list', and let a manager resolve the case."
+_REMEDIES: Final[Mapping[LossReason, str]] = {
+    LossReason.DOUBLE_SPEND: _DECIDE,
+    LossReason.REPLACED_WRISTBAND: "The bar is paid. Readers decline such a wristband once they learn of the reissue.",
+    LossReason.REISSUED_TWICE: _DECIDE,
+    LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups, and see 'tapmesh settlement show'.",
+    LossReason.UNEXPLAINED: "Look for an aborted top-up on that wristband, and compare that till's drawer.",
+    LossReason.MISSING_ENTRIES: "Bring in the tills that are missing. This clears when their entries arrive.",
+    LossReason.REVOKED_DEVICE: "No guest is charged. Decide whether the bar is to be paid for these taps.",
+    LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify' on it.",
+    LossReason.REIMBURSEMENT: "Nothing is left to do. 'tapmesh settlement show' names the till and the purchase.",
+    LossReason.UNFINISHED_TAP: "Start that reader, and hold the wristband to it. Until then nothing is posted.",
+    LossReason.VOUCHER_USED_TWICE: "Both sales stand, and the venue pays both bars. See 'tapmesh settlement show'.",
+}
+_HEADINGS: Final[Mapping[str, str]] = {
+    LossAccount.LOSS: "is lost",
+    LossAccount.SUSPENSE: "is in suspense",
+    LossAccount.BORNE_BY_VENUE: "is borne by the venue",
+    LossAccount.UNPOSTED: "may be lost",
+}
+
+
+def list_losses(holdings: Holdings, of_wristbands: Iterable[AttributedLoss]) -> list[Loss]:
+    """Return every item of the event so far, largest first."""
+    items = [
+        _item(loss.account, loss.reason, loss.amount_minor, card, [device.name for device in devices])
+        for card, loss, devices in of_wristbands
+    ]
+    items += [*_unfinished_taps(holdings), *_reused_vouchers(holdings)]
+    return sorted(items, key=lambda loss: (-abs(loss.amount_minor), loss.text))
+
+
+def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: bytes, names: Iterable[str]) -> Loss:
+    wristband, device = wristband_number(card), " and ".join(sorted(set(names))) or None
+    place = f"Wristband {wristband}" if device is None else f"Wristband {wristband} at {device}"
+    return Loss(account.value, reason.value, f"{place}: {REASON_TEXTS[reason]}.", amount_minor, wristband, device)
+
+
+def _unfinished_taps(holdings: Holdings) -> Iterator[Loss]:
+    for stopped in holdings.views.ends.ended(holdings.views.trust.counts):
+        for tap in stopped.unfinished:
+            yield _item(
+                LossAccount.UNPOSTED, LossReason.UNFINISHED_TAP, tap.amount_minor, tap.card, [stopped.device.name]
+            )
+
+
+def _reused_vouchers(holdings: Holdings) -> Iterator[Loss]:
+    """Yield each voucher's payments beyond the largest one."""
+    reason = LossReason.VOUCHER_USED_TWICE
+    for number, uses in holdings.views.vouchers.used_twice().items():
+        device = " and ".join(sorted({holdings.geneses[use.log_id].certificate.name for use in uses}))
+        amounts = [use.amount_minor for use in uses]
+        text = f"Voucher {group_digits(number.decode())} at {device}: {REASON_TEXTS[reason]}."
+        yield Loss(LossAccount.UNPOSTED.value, reason.value, text, sum(amounts) - max(amounts), None, device)
+
+
+def _by_reason(losses: Iterable[Loss]) -> dict[LossReason, list[Loss]]:
+    groups: defaultdict[LossReason, list[Loss]] = defaultdict(list)
+    for loss in losses:
+        groups[LossReason(loss.reason)].append(loss)
+    return groups
+
+
+def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
+    """Yield the first items of each reason, and one item for the rest."""
+    for reason, group in _by_reason(losses).items():
+        yield from group[:ITEMS_PER_REASON_MAX]
+        if rest := group[ITEMS_PER_REASON_MAX:]:
+            text = f"{len(rest):,} more: {REASON_TEXTS[reason]}."
+            yield Loss(rest[0].account, reason.value, text, _total(rest), None, _only_device(rest))
+
+
+def loss_problems(losses: Iterable[Loss], wording: Wording) -> Iterator[Problem]:
+    """Yield one problem for each reason. Its code is the reason."""
+    for reason, group in _by_reason(losses).items():
+        first, device, amount_minor = group[0], _only_device(group), _total(group)
+        if len(group) == 1:
+            subject, detail = first.wristband or device or "", first.text
+        else:
+            subject = device or f"{len(group):,} items"
+            detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
+        text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
+        yield Problem(reason.value, Severity.WARNING, subject, text, _REMEDIES[reason], amount_minor)
+
+
+def _total(losses: Iterable[Loss]) -> int:
+    return sum(loss.amount_minor for loss in losses)
+
+
+def _only_device(losses: Sequence[Loss]) -> str | None:
+    return losses[0].device if len({loss.device for loss in losses}) == 1 else None

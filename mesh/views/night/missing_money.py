@@ -1,0 +1,128 @@
+"""Lower bounds for the money in entries that are not stored here. There are two kinds of evidence.
+
+* A stored tap read a wristband record that no stored tap wrote (:mod:`mesh.views.wristbands.gaps`). The record names
+  its writer. If the record before it is unknown too, other devices may have made the earlier writes.
+* The ledger has acknowledged more of a log than is stored here, with the sum of its sales.
+
+Both can describe the same taps, so they are not added.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING
+from mesh.entries.transaction import MOVED_AWAY
+from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.registers import MoneyLog
+from mesh.views.night.wristbands import TapReader, unexplained_reads
+from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
+
+WRISTBANDS_MAX: Final = 2000
+"""The most wristbands whose gaps are examined. Each takes a signature check, and fewer still give a lower bound."""
+
+
+@dataclass(slots=True)
+class MissingMoney:
+    """The evidence about one device."""
+
+    debits_minor: int = 0
+    credits_minor: int = 0
+    """Both are sums of single writes of this device."""
+    shared_debits_minor: int = 0
+    shared_credits_minor: int = 0
+    """Both are sums of several consecutive writes, of which this device made at least the last."""
+    settled_minor: int = 0
+    """The sales less voids that the ledger has acknowledged."""
+
+    @property
+    def at_least_minor(self) -> int:
+        return max(self.debits_minor + self.credits_minor, abs(self.settled_minor))
+
+
+class _MissingWrites(NamedTuple):
+    writer: DeviceCertificate
+    is_single: bool
+    debits_minor: int
+    credits_minor: int
+
+
+def find_missing_money(
+    holdings: Holdings, reader: TapReader, cards: list[bytes], logs: Mapping[bytes, MoneyLog]
+) -> defaultdict[int | None, MissingMoney]:
+    """Return the evidence by device serial; None stands for the authors of unknown logs. `cards` may have gaps."""
+    missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
+    unfinished = {
+        (stopped.device.serial, tap.card, tap.amount_minor)
+        for stopped in holdings.views.ends.ended(holdings.views.trust.counts)
+        for tap in stopped.unfinished
+    }
+    writers = _Writers(holdings)
+    for card in cards[:WRISTBANDS_MAX]:
+        for writer, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
+            found = missing[writer.serial]
+            if not is_single:
+                found.shared_debits_minor += debits_minor
+                found.shared_credits_minor += credits_minor
+            elif (writer.serial, card, debits_minor + credits_minor) not in unfinished:  # That one has no entry.
+                found.debits_minor += debits_minor
+                found.credits_minor += credits_minor
+    for serial, amount_minor in _settled_elsewhere(holdings, logs):
+        missing[serial].settled_minor += amount_minor
+    return missing
+
+
+def _missing_writes(holdings: Holdings, reader: TapReader, writers: _Writers, card: bytes) -> Iterator[_MissingWrites]:
+    taps = holdings.views.cards.taps(card)
+    reads = {txn.consumed: reader.tap(txn).witness for txn in unexplained_reads(tuple(txn for txn, _ in taps))}
+    shown = {_known(witness): writer for witness in reads.values() if (writer := writers.find(witness)) is not None}
+    known = {*shown, *(_known(written) for txn, written in taps if txn.operation != MOVED_AWAY)}
+    for record, writer in shown.items():
+        if writer.log_key not in holdings.views.cards.given_up_by(record.hash):
+            yield _MissingWrites(writer, *_amounts(record, known))
+
+
+def _amounts(record: KnownRecord, known: Collection[KnownRecord]) -> tuple[bool, int, int]:
+    """Return whether the gap that ends at `record` is one write, and lower bounds for its debits and credits."""
+    gap = gap_ending_at(record, known)
+    if gap.spent_minor is not None and gap.credited_minor is not None:
+        return gap.writes == 1, gap.spent_minor, gap.credited_minor
+    seqs = {other.seq for other in known}
+    if len(seqs) < len(known) or record.seq - 1 in {0, *seqs}:  # A clone: it is unknown where the gap begins.
+        return False, 0, 0
+    fall_minor = balance_fall(record, known)  # The offline limits were renewed, so only the net amount is known.
+    return False, max(0, fall_minor), max(0, -fall_minor)
+
+
+def _known(record: bytes) -> KnownRecord:
+    return known_record(decode_record(record[:RECORD_BYTES]))
+
+
+class _Writers:
+    def __init__(self, holdings: Holdings) -> None:
+        self._devices = holdings.views.devices
+        self._key_ids = [(key_id(device.log_key), device) for device in self._devices.all() if device.roles & SELLING]
+
+    def find(self, witness: bytes) -> DeviceCertificate | None:
+        """Return the device that signed a record. A small chip has no signature, so its reader has to be believed."""
+        if witness[0] != PACKED_VERSION:
+            return self._devices.sealer(witness)
+        named = [device for key, device in self._key_ids if is_writer(witness, key)]
+        return named[0] if len(named) == 1 else None
+
+
+def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> Iterator[tuple[int | None, int]]:
+    """Yield the author and the sales less voids of the entries that the ledger has, and that are not stored here."""
+    receipts, trust = holdings.views.receipts, holdings.views.trust
+    for log_id in receipts.acknowledged_logs():
+        if holdings.settled_seq(log_id) <= max(0, holdings.held_seq(log_id)):
+            continue
+        head, serial = receipts.settled_head(log_id), trust.author(log_id)
+        if head is not None and head.sum_minor is not None and (serial is None or trust.contested_from(log_id) is None):
+            stored_minor = logs[log_id].totals(last_seq=head.head_seq).control_minor if log_id in logs else 0
+            yield serial, head.sum_minor - stored_minor

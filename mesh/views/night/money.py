@@ -1,0 +1,147 @@
+"""Every amount in the night report (docs/spec/sales.md). Only the drawers are those of one night."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from mesh.core.kinds import SELLING, Lane, Role
+from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
+from mesh.views.night.missing_money import MissingMoney, find_missing_money
+from mesh.views.night.nights import Night
+from mesh.views.night.registers import MoneyLog, read_registers
+from mesh.views.night.report import DeviceMoney, Drawer, Loss, MoneyPlaces, Problem, Severity
+from mesh.views.night.wording import Wording
+from mesh.views.night.wristbands import TapReader, examine_wristbands
+from mesh.views.sales.running_totals import add_up
+
+
+@dataclass(frozen=True, slots=True)
+class MoneySection:
+    devices: Mapping[int, DeviceMoney]
+    """By serial, for every selling device."""
+    places: MoneyPlaces
+    drawers: tuple[Drawer, ...]
+    losses: tuple[Loss, ...]
+    problems: tuple[Problem, ...]
+
+
+def money_section(holdings: Holdings, nights: Sequence[Night], number: int, wording: Wording) -> MoneySection:
+    """Compute the amounts for night `number` of `nights`. All stored money entries must have been folded."""
+    reader = TapReader(holdings)
+    wristbands = examine_wristbands(holdings, reader)
+    settled = {
+        log_id: holdings.settled_seq(log_id)
+        for log_id, genesis in holdings.geneses.items()
+        if genesis.lane is Lane.MONEY
+    }
+    carried = _carried_seqs(holdings, settled)
+    registers = read_registers(holdings, wristbands.unposted, lambda log_id: (settled[log_id], carried[log_id]))
+    logs = {log.log_id: log for of_register in registers.values() for log in of_register}
+    missing = find_missing_money(holdings, reader, wristbands.with_gaps, logs)
+    shifts = (shift for of_register in registers.values() for shift in drawer_shifts(holdings, of_register))
+    drawers = drawers_of_night(shifts, _logs_of(nights[: number - 1]), _logs_of(nights[number:]))
+    closed = {str(part.device.serial) for part in nights[number - 1].devices if part.close is not None}
+    losses = list_losses(holdings, wristbands.losses)
+    return MoneySection(
+        devices={
+            device.serial: _device_money(registers.get(device.serial, ()), settled, missing[device.serial])
+            for device in holdings.views.devices.all()
+            if device.roles & SELLING
+        },
+        places=_places(holdings, list(logs.values()), settled, carried, missing, wristbands.balance_minor),
+        drawers=tuple(drawers),
+        losses=tuple(shorten_losses(losses)),
+        problems=(
+            *drawer_problems(drawers, closed, wording),
+            *loss_problems(losses, wording),
+            *_unattributed_problems(holdings, missing, wording),
+        ),
+    )
+
+
+def _logs_of(nights: Iterable[Night]) -> set[bytes]:
+    return {log_id for night in nights for part in night.devices for log_id in part.logs}
+
+
+def _carried_seqs(holdings: Holdings, settled: Mapping[bytes, int]) -> dict[bytes, int]:
+    """Return the last seq of each money log that is settled or on a phone."""
+    carried = dict(settled)
+    for phone in holdings.views.carried.carrying(lambda log_id, seq: seq <= settled.get(log_id, seq)):
+        for log_id, seq in phone.logs:
+            carried[log_id] = max(seq, carried[log_id])
+    return carried
+
+
+def _device_money(logs: Sequence[MoneyLog], settled: Mapping[bytes, int], missing: MissingMoney) -> DeviceMoney:
+    held = add_up(log.totals() for log in logs)
+    return DeviceMoney(
+        held_minor=held.recorded_minor,
+        unsettled_minor=sum(log.totals(settled[log.log_id]).recorded_minor for log in logs),
+        missing_minor=missing.at_least_minor,
+        sales_minor=held.sales_minor,
+        top_ups_minor=held.top_ups_minor,
+    )
+
+
+def _places(
+    holdings: Holdings,
+    logs: Sequence[MoneyLog],
+    settled: Mapping[bytes, int],
+    carried: Mapping[bytes, int],
+    missing: Mapping[int | None, MissingMoney],
+    on_wristbands_minor: int,
+) -> MoneyPlaces:
+    """Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones."""
+    held = add_up(log.totals() for log in logs)
+    unsettled = add_up(log.totals(settled[log.log_id]) for log in logs)
+    is_gateway = Role.GATEWAY in holdings.certificate.roles
+    at_gateway_minor = unsettled.sales_minor if is_gateway else 0
+    on_phones_minor = (
+        0 if is_gateway else sum(log.totals(settled[log.log_id], carried[log.log_id]).sales_minor for log in logs)
+    )
+    settled_elsewhere_minor = sum(found.settled_minor for found in missing.values())
+    return MoneyPlaces(
+        on_wristbands_minor=on_wristbands_minor,
+        at_bars_minor=unsettled.sales_minor
+        - at_gateway_minor
+        - on_phones_minor
+        + _unsettled_missing_sales(holdings, missing),
+        on_phones_minor=on_phones_minor,
+        at_gateway_minor=at_gateway_minor,
+        in_ledger_minor=held.sales_minor - unsettled.sales_minor + settled_elsewhere_minor,
+        top_ups_minor=held.top_ups_minor,
+        unsettled_top_ups_minor=unsettled.top_ups_minor,
+    )
+
+
+def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> int:
+    """Return the spending that wristbands show, less any that the ledger may have. A till's debits are payouts."""
+    readers = {device.serial for device in holdings.views.devices.all() if Role.READER in device.roles}
+    spent_minor = sum(
+        max(0, found.debits_minor + found.shared_debits_minor - found.settled_minor)
+        for serial, found in missing.items()
+        if serial in readers
+    )
+    return max(0, spent_minor - missing.get(None, MissingMoney()).settled_minor)
+
+
+def _unattributed_problems(
+    holdings: Holdings, missing: Mapping[int | None, MissingMoney], wording: Wording
+) -> Iterator[Problem]:
+    """Yield one problem for the taps that no device's `missing_minor` includes, unless the ledger may have them."""
+    amounts = Counter[str]()
+    for device in holdings.views.devices.all():
+        if (found := missing.get(device.serial)) is not None and not found.settled_minor:
+            amounts[device.name] += found.shared_debits_minor + found.shared_credits_minor
+    if names := [name for name, amount in amounts.most_common() if amount]:
+        subject = names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
+        text = (
+            f"Wristbands show at least {wording.money(amounts.total())} in series of taps whose entries have not "
+            f"arrived. The last tap of each was at {subject}."
+        )
+        remedy = "Bring in the bars that are missing. This clears when their entries arrive."
+        yield Problem("missing_taps", Severity.WARNING, subject, text, remedy, amounts.total())

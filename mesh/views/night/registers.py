@@ -1,0 +1,106 @@
+"""The exact totals of each register: those of `settlement takings`, for the entries that are stored here.
+
+The running totals (:mod:`mesh.views.sales.running_totals`) are used wherever they apply. The other entries are read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from mesh.core.chain import EntryBatch, Fields, Genesis
+from mesh.core.kinds import Kind
+from mesh.entries.fields import BODY, KIND
+from mesh.entries.tap_body import decode_taps
+from mesh.entries.tap_validation import TapRejection, author_of, validate_taps
+from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.night.holdings import Holdings
+from mesh.views.sales.running_totals import Run, Totals, add_up, read_movements
+
+
+@dataclass(frozen=True, slots=True)
+class MoneyLog:
+    """A money log, divided into runs that all have totals."""
+
+    log_id: bytes
+    genesis: Genesis
+    runs: Sequence[Run]
+
+    def totals(self, after_seq: int = -1, last_seq: int = ENTRY_SEQ_MAX) -> Totals:
+        """Sum a range of entries. Its bounds must be among the `cuts` of :func:`read_registers`."""
+        return add_up(run.totals for run in self.runs if run.totals and after_seq < run.last_seq <= last_seq)
+
+
+def read_registers(
+    holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], cuts: Callable[[bytes], Collection[int]]
+) -> dict[int, list[MoneyLog]]:
+    """Return the money logs of each register that has any, oldest first. The keys are serials, ordered by name.
+
+    Args:
+        unposted: The taps to leave out, as in :class:`~mesh.views.night.wristbands.WristbandFindings`.
+        cuts: Returns the seqs of a log at which a run has to end.
+    """
+    reader = _LogReader(holdings, unposted)
+    return {
+        device.serial: [reader.read(log_id, cuts(log_id)) for log_id in log_ids]
+        for device in holdings.views.devices.all()
+        if (log_ids := holdings.views.closes.money_logs(device.serial))
+    }
+
+
+class _LogReader:
+    def __init__(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> None:
+        self._holdings, self._unposted = holdings, unposted
+        self._cached = holdings.views.totals.runs()
+        self._rejected: dict[bytes, list[int]] = {}
+        for log_id, seq in holdings.views.cards.refused():
+            self._rejected.setdefault(log_id, []).append(seq)
+        self._nonces: dict[int, set[bytes]] = {}
+        """The sales that each register has had so far. It may sign one again after a restore."""
+
+    def read(self, log_id: bytes, cuts: Collection[int]) -> MoneyLog:
+        genesis = self._holdings.geneses[log_id]
+        seen = self._nonces.setdefault(genesis.certificate.serial, set())
+        is_forked = self._holdings.views.trust.contested_from(log_id) is not None
+        invalid = {*self._unposted.get(log_id, {}).values(), *self._rejected.get(log_id, ())}
+        runs, next_seq = list[Run](), 0
+        for run in () if is_forked else self._cached.get(log_id, ()):
+            first_seq, last_seq, totals, nonces, _ = run
+            if (
+                totals is None
+                or first_seq < next_seq
+                or any(first_seq <= cut < last_seq for cut in cuts)
+                or (invalid and not invalid.isdisjoint(range(first_seq, last_seq + 1)))
+            ):
+                continue
+            if next_seq < first_seq:
+                runs += self._read_entries(log_id, next_seq, first_seq - 1, seen)
+                next_seq = first_seq
+            if seen.isdisjoint(nonces) and len(set(nonces)) == len(nonces):
+                seen.update(nonces)
+                runs.append(run)
+                next_seq = last_seq + 1
+        runs += self._read_entries(log_id, next_seq, ENTRY_SEQ_MAX, seen)
+        return MoneyLog(log_id, genesis, runs)
+
+    def _read_entries(self, log_id: bytes, first_seq: int, last_seq: int, seen: set[bytes]) -> Iterator[Run]:
+        genesis, unposted = self._holdings.geneses[log_id], self._unposted.get(log_id, {})
+        entries = _posted_entries(self._holdings.batches(log_id, first_seq, last_seq), genesis, unposted)
+        for seq, totals, nonces, cash_count in read_movements(entries, genesis, self._holdings.views.root):
+            if seen.isdisjoint(nonces):
+                seen.update(nonces)
+                yield Run(seq, seq, totals, nonces, cash_count)
+
+
+def _posted_entries(batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes]) -> Iterator[Fields]:
+    """Yield each entry once, except for the taps that are invalid or not posted."""
+    author, excluded = author_of(genesis.certificate), set(unposted)
+    for batch in batches:
+        taps = decode_taps([fields[BODY] for fields in batch.fields if fields[KIND] == Kind.TAP])
+        results = iter(validate_taps(taps, author))
+        for fields, entry_id in zip(batch.fields, batch.ids, strict=True):
+            is_rejected = fields[KIND] == Kind.TAP and isinstance(next(results), TapRejection)
+            if not is_rejected and (prefix := entry_id[:HASH_PREFIX_BYTES]) not in excluded:
+                excluded.add(prefix)
+                yield fields

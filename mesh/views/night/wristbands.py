@@ -1,0 +1,86 @@
+"""The balances, losses and gaps of all wristbands, by the rules that the ledger applies."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import cache
+from typing import NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.fields import BODY
+from mesh.entries.tap_body import TapBody, decode_tap
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.errors import StorageError
+from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions
+from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
+from mesh.views.wristbands.overview import scan_wristbands
+
+
+class AttributedLoss(NamedTuple):
+    card: bytes
+    loss: WristbandLoss
+    devices: tuple[DeviceCertificate, ...]
+
+
+@dataclass(slots=True)
+class WristbandFindings:
+    balance_minor: int
+    """The sum of the positive balances, which the venue owes to its guests."""
+    losses: list[AttributedLoss] = field(default_factory=list)
+    unposted: defaultdict[bytes, dict[bytes, int]] = field(default_factory=lambda: defaultdict(dict))
+    """The seqs of the aborted, repeated and unfounded taps, by log id and entry id prefix."""
+    with_gaps: list[bytes] = field(default_factory=list)
+    """The wristbands with a tap that read a record which no stored tap wrote."""
+
+
+class TapReader:
+    """Reads the entries behind the transactions of the wristband view."""
+
+    def __init__(self, holdings: Holdings) -> None:
+        self._holdings = holdings
+        self.log_ids = holdings.views.cards.log_ids()
+        self.tap = cache(self._read)
+
+    def record_consumed(self, txn: Transaction) -> bytes:
+        return record_consumed(self.tap(txn), txn)
+
+    def _read(self, txn: Transaction) -> TapBody:
+        log_id = self.log_ids[txn.log]
+        for batch in self._holdings.batches(log_id, txn.seq, txn.seq):
+            if batch.ids[0].startswith(txn.entry_id):
+                return decode_tap(batch.fields[0][BODY])
+        raise StorageError(f"entry {txn.seq} of log {log_id.hex()} cannot be read: run 'tapmesh log verify'")
+
+
+def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindings:
+    views, log_ids = holdings.views, reader.log_ids
+    overview = scan_wristbands(views.tables, views.trust)
+    findings = WristbandFindings(overview.plain_minor)
+    for card in overview.others:
+        account = views.cards.account(card)
+        transactions = (*account.counted, *account.uncounted)
+        in_suspense = suspense_transactions(account, set(filter(views.cards.is_aborted, account.uncounted)))
+        findings.balance_minor += max(0, account.balance_minor)
+        for txn in set(account.uncounted).difference(in_suspense):
+            if txn.operation != MOVED_AWAY:
+                findings.unposted[log_ids[txn.log]][txn.entry_id] = txn.seq
+        if any(unexplained_reads(transactions)):
+            findings.with_gaps.append(card)
+        is_waiting = account.balance_minor < 0 and has_gaps(
+            transactions, views.cards.given_up_by, reader.record_consumed
+        )
+        for loss in explain_losses(
+            account, in_suspense, lambda log: views.trust.is_revoked(log_ids[log]), has_gaps=is_waiting
+        ):
+            devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)
+            findings.losses.append(AttributedLoss(card, loss, devices))
+    return findings
+
+
+def unexplained_reads(transactions: tuple[Transaction, ...]) -> Iterator[Transaction]:
+    """Yield the taps of a wristband that read a record which none of them wrote."""
+    written = {BLANK, *(txn.written for txn in transactions)}
+    return (txn for txn in transactions if txn.consumed not in written and txn.operation != MOVED_AWAY)

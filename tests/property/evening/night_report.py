@@ -1,0 +1,27 @@
+"""Compares the amounts of `tapmesh night` with the tally, and so with the office's reports."""
+
+from mesh.shell.service.night import read_night
+
+
+def check_night_amounts(outcome):
+    """The office has a checkpoint of every log, and a register reads its own entries."""
+    accounts = outcome.tally.accounts
+    loaded = -accounts["top_ups"] - accounts["payouts"]
+    for directory in (outcome.office, outcome.stations[0].host.directory):
+        first = read_night(directory, 1)
+        reports = [first, *(read_night(directory, night) for night in range(2, read_night(directory).night + 1))]
+        money, devices = first.money, {device.serial: device.money for device in first.devices}
+        assert (money.on_wristbands_minor, money.top_ups_minor) == (loaded - accounts["wristbands"], loaded)
+        assert money.at_bars_minor == sum(device.sales_minor for device in devices.values())
+        assert not first.losses
+        for station in outcome.stations:
+            serial, tally = str(station.host.serial), station.tally
+            other_methods = sum(tally.payments[method] for method in ("cash", "card", "voucher"))
+            assert devices[serial].sales_minor == tally.accounts["wristbands"] + other_methods
+            assert not devices[serial].missing_minor
+            drawers = {drawer for report in reports for drawer in report.drawers if drawer.serial == serial}
+            assert {(one.z, one.expected_minor, one.counted_minor, one.difference_minor) for one in drawers} == {
+                (None if shift is station.shift else shift.z, shift.expected, shift.counted, shift.difference)
+                for shift in station.shifts
+                if shift is not station.shift or station.is_open or shift.tally.moved_cash
+            }

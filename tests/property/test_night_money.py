@@ -1,0 +1,163 @@
+"""The night report's amounts equal the ledger's on histories full of faults, and its lower bounds are true."""
+
+from collections import Counter
+from functools import cache
+
+import pytest
+
+from gateway.settlement.ledger import Account
+from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement_api import OfferedBatch
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender
+from mesh.entries.supplement import Supplement
+from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.views.monitoring.money_at_risk import sum_money_at_risk
+from tests.factory import LogWriter
+from tests.held_logs import HeldLogs, acknowledgements
+from tests.memory_rows import MemoryRows
+from tests.property import test_books
+from tests.register_log import by_tap, cash, line
+
+SEEDS = range(30)
+
+
+class Evening(test_books.Evening):
+    """Adds receipts, drawers, repeated and malformed entries, and a revocation."""
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        rng, self._z = self.rng, Counter()
+        steps = [self.receipt] * 4 + [self.drawer] * 2 + [self.card_top_up, self.repeat, self.spoil, self.stray_void]
+        for _ in range(rng.randint(10, 40)):
+            rng.choice([*steps, self.sell, self.take_back])(rng.choice(self.bands), rng.choice(self.bars))
+        self.revocations, self.office = [], LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
+        if seed % 2:
+            log = rng.choice([*self.tills, *self.bars[1:]])
+            self.revocations.append(self.venue.revocation(log.device, (log, rng.randint(0, log.head_seq))))
+            self.office.append(Kind.REVOCATION, self.revocations[0])
+
+    def receipt(self, band, bar):
+        rng = self.rng
+        tenders = [rng.choice([cash(rng.randint(-5, 9) * 100), Tender(PaymentMethod.CARD, 250, b"ok")])]
+        if rng.random() < 0.4:
+            tenders.insert(0, by_tap(band.sell(bar, min(band.balance, 100))))
+        if rng.random() < 0.3:
+            bar.append(Kind.SUPPLEMENT, Supplement(0, rounding_minor=rng.randint(-2, 2)).encode())
+        order = Order(b"", 0, 0, 0, (line(sum(tender.amount_minor for tender in tenders) + (rng.random() < 0.1)),))
+        self.last_sale = bar, SaleBody(bar.head_seq + 1, rng.randbytes(16), order, tuple(tenders)).encode()
+        bar.append(Kind.SALE, self.last_sale[1])
+
+    def repeat(self, band, bar):
+        self.receipt(band, bar)
+        bar.append(Kind.SALE, self.last_sale[1])
+        bar.append(Kind.TAP, band.sell(bar, min(band.balance, 100)).encode())
+
+    def drawer(self, band, bar):
+        log, action, closing = self.rng.choice([bar, *self.tills]), self.rng.choice(list(TillAction)), None
+        if action is TillAction.CLOSE:
+            self._z[log] += 1
+            closing = ClosingTotals(self._z[log], 0, 0, 0, 0, 0)
+        if self.rng.random() < 0.2:
+            log.append(Kind.SUPPLEMENT, Supplement(0, excess_minor=7).encode())
+        log.append(Kind.TILL, TillBody(action, 0, self.rng.randint(1, 9) * 1000, closing=closing).encode())
+
+    def card_top_up(self, band, bar):
+        self.tills[0].append(Kind.SUPPLEMENT, Supplement(0, PaymentMethod.CARD).encode())
+        band.top_up(self.tills[0], 700)
+
+    def spoil(self, band, bar):
+        band.clone().tap(bar, Operation.TOP_UP, 900)
+        bar.append(self.rng.choice([Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT]), b"\x83\x02")
+
+    def stray_void(self, band, bar):
+        band.tap(bar, Operation.VOID, 100, about=bytes(16))
+
+
+@cache
+def play(seed):
+    evening = Evening(seed)
+    ledger, logs = VenueLedger(MemoryRows(), evening.venue.root), [*evening.logs, evening.office]
+    ledger.book_anew()
+    ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
+    contested = [(log.log_id, log.from_seq) for log in ledger.contested_logs(100)]
+    settled = {log.log_id: (log, evening.rng.randint(0, log.head_seq), None) for log in evening.logs}
+    logs.append(acknowledgements(evening.venue, *settled.values()))
+    held = HeldLogs(evening.venue, logs, seed=seed, revocations=evening.revocations, contested=contested)
+    return ledger, held.money()
+
+
+@pytest.mark.proves("C8")
+@pytest.mark.parametrize("seed", SEEDS)
+def test_losses_and_balances_equal_the_ledgers_accounts(seed):
+    ledger, money = play(seed)
+    accounts = ledger.totals().accounts
+    for account in (Account.LOSS, Account.SUSPENSE, Account.BORNE_BY_VENUE):
+        listed = sum(loss.amount_minor for loss in money.losses if loss.account == account.name.lower())
+        assert listed == accounts[account], account
+    assert money.places.on_wristbands_minor == -accounts[Account.CARD_LIABILITY]
+    assert money.places.top_ups_minor == accounts[Account.TOP_UP_CASH]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_sales_and_drawers_equal_the_takings(seed):
+    ledger, money = play(seed)
+    report = ledger.takings()
+    expected = {
+        device.serial: (one.sold_minor - one.refunded_minor + one.by_method.total(), one.topped_up_minor)
+        for device, one in report.by_device()
+    }
+    found = {serial: (one.sales_minor, one.top_ups_minor) for serial, one in money.devices.items()}
+    assert found == dict.fromkeys(found, (0, 0)) | expected
+    counts = [
+        (register.name, signed.z, day.expected_minor, day.difference_minor)
+        for register, day, signed in report.shifts
+        if signed is not None
+    ]
+    drawers = [(one.device, one.z, one.expected_minor, one.difference_minor) for one in money.drawers]
+    assert [drawer for drawer in drawers if drawer[1]] == counts
+    open_shifts = {(shift.register.name, None, shift.day.expected_minor, None) for shift in report.shifts}
+    assert {drawer for drawer in drawers if not drawer[1]} <= open_shifts
+
+
+def test_the_histories_have_losses_for_many_reasons():
+    reasons = {loss.reason for seed in SEEDS for loss in play(seed)[1].losses}
+    assert reasons >= {
+        "double_spend",
+        "invalid_credit",
+        "missing_entries",
+        "revoked_device",
+        "untrusted_log",
+        "reimbursement",
+    }
+
+
+class EveningWithAborts(test_books.Evening):
+    def __init__(self, seed):
+        self.aborted = []
+        """The log, seq and amount of each aborted write. It counts as missing until its ABORT arrives."""
+        super().__init__(seed)
+
+    def give_up(self, band, bar):
+        before = band.balance
+        super().give_up(band, bar)
+        self.aborted.append((bar, bar.head_seq, before - band.balance))
+
+
+def test_missing_amounts_never_exceed_the_missing_entries():
+    bounds = []
+    for seed in range(3 * len(SEEDS)):
+        evening = EveningWithAborts(seed)
+        if evening.lost or evening.control.head_seq:  # Those taps are in no money log.
+            continue
+        for _ in range(10):
+            evening.sell(evening.rng.choice(evening.bands), evening.rng.choice(evening.bars))
+        logs = [*evening.tills, *evening.bars]
+        held = [log.fork(evening.rng.choice([None, evening.rng.randint(1, len(log.entries))])) for log in logs]
+        devices = HeldLogs(evening.venue, held).money().devices
+        for log, part in zip(logs, held, strict=True):
+            bounds.append(devices[log.device.certificate.serial].missing_minor)
+            aborted = sum(amount for one, seq, amount in evening.aborted if one is log and seq > part.head_seq)
+            assert bounds[-1] <= aborted + sum_money_at_risk(log.entries[len(part.entries) :]).amount_minor, seed
+    assert sum(map(bool, bounds)) >= 10
