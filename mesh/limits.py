@@ -150,6 +150,8 @@ DOUBLE_SPEND_TAPS_MAX: Final = 16
 """Taps in one double-spend proof. Two are sufficient."""
 DOUBLE_SPEND_BYTES_MAX: Final = DOUBLE_SPEND_TAPS_MAX * 2 * ENTRY_BYTES_MAX
 """A double-spend proof: the root certificate, and a genesis and entry for each tap."""
+DECISION_TAPS_MAX: Final = 1024
+"""Taps of other branches that a manager's decision lists, at 17 bytes each."""
 
 # --- Offline limits ---------------------------------------------------------------------------------------------
 ALLOWANCE_PERIOD_MAX: Final = 63

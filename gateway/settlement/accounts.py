@@ -25,7 +25,7 @@ from mesh.core.kinds import Operation
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.missing_writes import record_consumed
-from mesh.views.wristbands.reimbursements import ReimbursementClaim
+from mesh.views.wristbands.reimbursements import ReimbursementClaim, claims_under
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -133,14 +133,14 @@ class WristbandAccounts:
         return transactions, self._compute_postings(wristband, transactions)
 
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
-        """Return the reimbursement claims, sorted by wristband."""
+        """Return the reimbursement claims and managers' decisions, sorted by wristband."""
         return sorted(self._ingest.claims.items())
 
     def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
-        ingest = self._ingest
-        claims = ingest.claims.get(wristband, ())
+        ingest, rules = self._ingest, self._logs.rules_version()
+        claims = claims_under(rules, ingest.claims.get(wristband, ()))
         return ledger.compute_postings(
-            transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, self._logs.rules_version()
+            transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, rules
         )
 
     def _consumed_record(self, tx: Transaction) -> bytes:

@@ -2,7 +2,8 @@
 
 | Condition | Verdict |
 |---|---|
-| the wristband has a double spend, or its account was also reissued to another | HELD (blocked) |
+| a double spend blocks the wristband, or its account was also reissued to another | HELD (blocked) |
+| a manager unblocked another copy, and rejected this record | HELD |
 | a valid tap has consumed the record | SPENT |
 | no known tap wrote the record | undecided: its entry has not arrived |
 | the tap that wrote the record is invalid | NOT_COUNTED |
@@ -24,6 +25,7 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ def decide_check(
     cannot be paid out at once.
     """
     presented = record_hash[:HASH_PREFIX_BYTES]
-    if account.conflicts or is_reissued_twice:
+    if blocking_conflicts(account) or is_reissued_twice or presented in rejected_records(account):
         return CheckDecision(CheckVerdict.HELD)
     if any(tx.consumed == presented for tx in account.counted):
         return CheckDecision(CheckVerdict.SPENT)

@@ -28,6 +28,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, split_batch, validate_batch, verify_tip
 from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.tap_body import AbortBody, decode_abort
@@ -62,9 +63,22 @@ class LedgerIngest:
         for abort in rows.held(AbortRow):
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
         self.claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
-        """All reimbursement claims, by wristband. They are few enough to keep in memory."""
-        for wristband, *claim in rows.held(ClaimRow):
-            self.claims[wristband].append(ReimbursementClaim._make(claim))
+        """All reimbursement claims and managers' decisions, by wristband. They are few enough to keep in memory."""
+        for row in rows.held(ClaimRow):
+            self.claims[row.card].append(ReimbursementClaim(*row[1:]))
+        self._load_decisions()
+
+    def _load_decisions(self) -> None:
+        """Read the decisions from the managers' logs, and have the next upload recompute their wristbands.
+
+        An older version stores decisions without posting them. This catches up without rebuilding the ledger.
+        """
+        for log in self._logs.by_id.values():
+            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
+                entries = (decode_entry(data) for _, data in self._rows.entries(log.number))
+                decisions = ((e.seq, e.id, e.kind, e.body) for e in entries if e.kind == Kind.CASE_DECISION)
+                for wristband, claim in classify_entries(log, decisions, self._root).claims:
+                    self._add_claim(wristband, claim)
 
     def ingest(self, offered: OfferedBatch) -> BatchResult:
         """Validate a batch and store its new entries. A `PeerError` becomes a REFUSED result."""
@@ -185,9 +199,7 @@ class LedgerIngest:
             self.aborts.add(abort, row)
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
-            self._rows.keep(ClaimRow(wristband, *claim))
-            self.claims[wristband].append(claim)
-            self.dirty.add(wristband)
+            self._add_claim(wristband, claim)
         rules = self._logs.rules_version()
         for proof in contents.forks:
             self._apply_fork_proof(proof)
@@ -197,6 +209,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
+            self.dirty.update(card for card, claims in self.claims.items() if any(claim.decision for claim in claims))
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:
@@ -209,6 +222,12 @@ class LedgerIngest:
                 contents.quarantined.append((seq, entry_id, TOO_MANY_CHECKS))
         for seq, entry_id, reason in contents.quarantined:
             self.quarantine(log, seq, entry_id, reason)
+
+    def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
+        if not claim.decision:
+            self._rows.keep(ClaimRow(wristband, *claim[:-1]))
+        self.claims[wristband].append(claim)
+        self.dirty.add(wristband)
 
     def quarantine(self, log: LedgerLog, seq: int, entry_id: bytes, reason: str) -> None:
         """Record why a stored entry is invalid."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -13,6 +14,7 @@ from mesh.core.fork import ForkProof
 from mesh.core.kinds import Kind, Lane
 from mesh.core.online_check import CheckRequest
 from mesh.core.revocation import RevocationStatement
+from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.table import DEFINITIONS
 from mesh.entries.tap_body import AbortBody, decode_taps
@@ -20,7 +22,7 @@ from mesh.entries.tap_validation import TapRejection, ValidTap, read_tap, valida
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.entries.wristband_record import record_hash
 from mesh.views.lists.stock import StockMovement, stock_movements
-from mesh.views.wristbands.reimbursements import ReimbursementClaim
+from mesh.views.wristbands.reimbursements import ReimbursementClaim, decision_claim
 
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
@@ -62,6 +64,12 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
     for seq, entry_id, kind, body in entries:
         if kind == Kind.TAP and log.lane is Lane.MONEY:
             taps.append((seq, entry_id, body))
+        elif kind == Kind.CASE_DECISION:
+            # An invalid one is not quarantined: that would change the audit of a ledger that an older version posted.
+            with suppress(InvalidEntry):
+                decision = CASE_DECISION.read_valid(body, log.genesis, root)
+                claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], log.number, seq)
+                contents.claims.append((decision.card, claim))
         elif kind in _LEDGER_KINDS:
             try:
                 parsed = DEFINITIONS[kind].read_valid(body, log.genesis, root)

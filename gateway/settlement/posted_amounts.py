@@ -109,7 +109,8 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
             revision = sum(_entry_revision(history, tx.tap_id, tx) for tx in related)
         yield _tap_amount(history, amount_id, revision, representative)
     for claim in history.claims:
-        yield _reimbursement_amount(history, claim, full_revision)
+        if claim.amount_minor:  # A decision may credit nothing.
+            yield _reimbursement_amount(history, claim, full_revision)
     if history.facts and may_be_overdrawn(history.facts, history):
         yield _loss_amount(history, full_revision)
 
@@ -228,8 +229,9 @@ def _trust_revision(history: WristbandHistory, entry: Transaction | Reimbursemen
 def _wristband_revision(history: WristbandHistory) -> int:
     consumed = {tx.consumed for tx in history.facts}
     aborts = (abort for record in consumed for abort in history.aborts.of_record.get(record, ()))
-    # The rules version affects only entries signed by revoked devices.
-    rules = history.rules if any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
+    # The rules version affects only managers' decisions, and entries signed by revoked devices.
+    is_decided = any(claim.decision for claim in history.claims)
+    rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules
         + sum(_entry_revision(history, tx.tap_id, tx) for tx in history.facts)

@@ -112,8 +112,14 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
         publish_to_devices(venue, peers, interface, mdns=mdns)
 
 
-def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
-    """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
+def fetch_from_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> bool:
+    """Sync with all reachable devices before making a decision. Return False if there was none."""
+    publication = _sync(venue, peers, interface, mdns=mdns)
+    print_registry_update(publication.recovery)
+    return bool(publication.reached)
+
+
+def _sync(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> _Publication:
     config = read_config(venue)
     trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
     publication = _Publication(venue)
@@ -130,6 +136,12 @@ def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str 
     )
     output = Output(as_json=False, shows_text=lambda event, fields: event not in _LINK_EVENTS)
     run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
+    return publication
+
+
+def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
+    """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
+    publication = _sync(venue, peers, interface, mdns=mdns)
     if publication.reached:
         echo(f"Published: the changes reached {_format_names(publication.reached)}, and will spread from there.")
         print_registry_update(publication.recovery)
@@ -155,10 +167,14 @@ def try_publish(
     try:
         publish_to_devices(venue, peers, interface, mdns=mdns)
     except NoDeviceReached:
-        echo(
-            f"{if_unreached}. On the devices' network, run: tapmesh venue publish --venue {venue}. Or publish by file: "
-            f"tapmesh venue starter --venue {venue} --out news.starter"
-        )
+        echo(publishing_advice(venue, if_unreached))
+
+
+def publishing_advice(venue: Path, problem: str) -> str:
+    return (
+        f"{problem}. On the devices' network, run: tapmesh venue publish --venue {venue}. Or publish by file: "
+        f"tapmesh venue starter --venue {venue} --out news.starter"
+    )
 
 
 @click.command()

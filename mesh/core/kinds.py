@@ -64,6 +64,8 @@ class Kind(IntEnum):
     """A gateway's or manager's statement that a night has been archived; control lane."""
     WRITE_OFF = 29
     """A manager's decision to stop waiting for a selling device; control lane."""
+    CASE_DECISION = 30
+    """A manager's decision to unblock, credit or write off a double spend; control lane."""
     LATENCY = 32
     """Histograms of a reader's tap latency by stage; telemetry lane."""
     HEARTBEAT = 33

@@ -18,7 +18,9 @@ RULES_INITIAL: Final = 1
 """The default for a device without a RULES entry, and for a venue configuration without a version."""
 RULES_CORROBORATION: Final = 2
 """Adds the rules of :mod:`mesh.views.wristbands.uncorroborated`."""
-RULES_LATEST: Final = 2
+RULES_DECISIONS: Final = 3
+"""Adds the rules of :mod:`mesh.views.wristbands.decisions`."""
+RULES_LATEST: Final = 3
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 
 

@@ -13,6 +13,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
+from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
@@ -37,7 +38,7 @@ from mesh.errors import PeerError
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
-    *(CLOSE, NIGHT_END, WRITE_OFF),
+    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION),
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT),
     *(LATENCY, HEARTBEAT),
 )

@@ -198,6 +198,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
 _TABLE_FOLDS: Final[_Folds] = {
     Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
+    Kind.CASE_DECISION: lambda views, entry: views.cards.fold_decision(*entry.with_roles),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

@@ -12,9 +12,10 @@ from mesh.errors import LocalError
 from mesh.messages import _, join
 from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
-from mesh.views.wristbands.account import Reimbursement
+from mesh.views.wristbands.account import Reimbursement, WristbandAccount
+from mesh.views.wristbands.decisions import covering_decisions
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.reimbursements import SpendBranch
+from mesh.views.wristbands.reimbursements import SpendBranch, cap_left_minor
 from mesh.views.wristbands.reissues import outgoing_reissues
 from reader.wristbands.statement import disputed_sides
 
@@ -32,11 +33,12 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
     document, account = device.views.venue.document(), device.cards.account(card)
     if Role.TILL not in device.certificate.roles or document is None:
         raise CannotReimburse(_("only a till that has the venue document can do that. Nothing was changed"))
-    existing = _existing_reimbursement(device, card, side)
+    if _is_decided(device, card, side):
+        return
+    existing = _existing_reimbursement(account, side)
     if existing is not None and existing.tap_id == side.taps[0].tap_id:
         return
-    cap_left_minor = document.caps.copy_minor - sum(other.amount_minor for other in account.borne if other != existing)
-    amount_minor = min(side.took_minor, cap_left_minor)
+    amount_minor = min(side.took_minor, cap_left_minor(account, side.consumed, document.caps.copy_minor))
     drafts: list[EntryDraft] = []
     if existing is not None:
         if outgoing_reissues(account) and amount_minor < existing.amount_minor:
@@ -59,7 +61,9 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     account = device.cards.account(card)
     spent_minor = {side.taps[0].tap_id: side.took_minor for side in disputed_sides(device.cards, card)}
     total_minor = sum(grant.amount_minor for grant in account.borne)
-    excess_minor = sum(max(0, spent_minor.get(grant.tap_id, 0) - grant.amount_minor) for grant in account.borne)
+    excess_minor = max(
+        0, sum(spent_minor.get(tap_id, 0) for tap_id in {grant.tap_id for grant in account.borne}) - total_minor
+    )
     if not total_minor:
         return ""
     text = _("The venue reimburses {amount} of it, which a copy paid").format(amount=currency.format(total_minor))
@@ -87,10 +91,26 @@ def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
     return sides[int(side_number) - 1]
 
 
-def _existing_reimbursement(device: Device, card: bytes, side: SpendBranch) -> Reimbursement | None:
-    """Find a reimbursement for any side of the same double spend."""
-    tap_ids = {other.taps[0].tap_id for other in disputed_sides(device.cards, card) if other.consumed == side.consumed}
-    return next((grant for grant in device.cards.account(card).borne if grant.tap_id in tap_ids), None)
+def _is_decided(device: Device, card: bytes, side: SpendBranch) -> bool:
+    """Return True if a manager has credited this side. Raise if the manager decided otherwise."""
+    account = device.cards.account(card)
+    conflict = next(conflict for conflict in account.conflicts if conflict.consumed == side.consumed)
+    decisions = [signed.body for signed in covering_decisions(account, conflict)]
+    if decisions and not any(one.kept and side.taps[0].written in one.seen for one in decisions):
+        raise CannotReimburse(
+            _(
+                "a manager has decided that the venue does not reimburse this side: see 'tapmesh cases show {number}'. "
+                "'reissue {number}' moves what is left. Nothing was changed"
+            ).format(number=wristband_number(card))
+        )
+    return bool(decisions)
+
+
+def _existing_reimbursement(account: WristbandAccount, side: SpendBranch) -> Reimbursement | None:
+    """Find a till's reimbursement for any side of the same double spend."""
+    decided = {signed.entry_id for signed in account.decisions}
+    by_tills = (grant for grant in account.borne if grant.entry_id not in decided)
+    return next((grant for grant in by_tills if grant.consumed == side.consumed), None)
 
 
 def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDraft:

@@ -254,6 +254,10 @@ def _check_standing(
         )
     if standing.status is WristbandStatus.HELD:
         return _blocked(standing, terms, name_of)
+    if standing.is_rejected_copy:
+        return TapRefusal(
+            DeclineReason.COPY, _("This wristband is a copy: a manager has unblocked another one. Do not serve.")
+        )
     if standing.unvouched is not None:
         is_packed = isinstance(presented.view, ValidWristband) and presented.view.record.version == PACKED_VERSION
         problem = (

@@ -14,6 +14,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement, missing_writes
 from mesh.views.wristbands.view import WristbandsView
@@ -76,7 +77,8 @@ def mini_statement(
     card, view = presented.card, presented.view
     account, logged = wristbands.account(card), _logged_lines(wristbands, card, name_of)
     on_chip = [r for r in (view.record, view.previous) if r is not None] if isinstance(view, ValidWristband) else []
-    lines = dict(logged.values())
+    rejected = rejected_records(account)
+    lines = dict(line for transaction, line in logged.items() if transaction.written not in rejected)
     known = {data: decode_record(data) for data in lines} | {record.encode(): record for record in on_chip}
     parents = {parent_field(record.version, record_hash(data)): record for data, record in known.items()}
     for record in on_chip:
@@ -88,7 +90,7 @@ def mini_statement(
     return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
-        sides=side_lines(wristbands, card, name_of) if account.conflicts else (),
+        sides=side_lines(wristbands, card, name_of) if blocking_conflicts(account) else (),
         shortfall_minor=_shortfall(view.record, wristbands, account)
         if logged and isinstance(view, ValidWristband)
         else 0,
@@ -192,4 +194,5 @@ def statement_for_refusal(
         return EMPTY_STATEMENT
     account = account_of(presented)
     is_moved = refusal.reason is DeclineReason.REPLACED and account.movable_minor <= 0
-    return EMPTY_STATEMENT if is_moved else account
+    is_rejected = presented.standing is not None and presented.standing.is_rejected_copy
+    return EMPTY_STATEMENT if is_moved or is_rejected else account

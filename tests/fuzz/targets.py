@@ -73,6 +73,7 @@ from mesh.core.online_check import (
     sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
+from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
 from mesh.entries.payment_methods import PaymentMethod
@@ -130,6 +131,9 @@ HEARTBEAT = Heartbeat(
     (PeerLink(b"peer", 2),),
     (PastContact(ContactType.LOST, b"lost", 4), PastContact(ContactType.PHONE, bytes(8), 9)),
     UplinkState(30, 12),
+)
+DECISION: Final = CaseDecision(
+    bytes(8), bytes(16), 1, CaseAction.UNBLOCK, b"k" * 16, 1, 650, 15000, frozenset({b"a" * 16, b"b" * 16})
 )
 END: Final = EndBody(KnownHead(bytes(16), 3, bytes(32)), (UnfinishedTap(bytes(16), Operation.SALE, 650, bytes(8)),))
 ORDER: Final = Order(
@@ -293,6 +297,7 @@ PLAIN: Final = {
         bytes_max=256,
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
+    "case_decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),
     "sale": Target(lambda data: decode_sale(data).encode(), (SALE.encode(),), bytes_max=1024),
     "stock": Target(

@@ -59,7 +59,7 @@ from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
 
 _Result = TypeVar("_Result")
-_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK})
+_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.CASE_DECISION})
 
 
 class QuotaExhausted(LocalError):

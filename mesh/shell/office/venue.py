@@ -166,22 +166,25 @@ async def allow_small_chips(venue: Path) -> VenueConfig:
 
 
 async def upgrade_rules(venue: Path) -> None:
-    """Switch to the newest accounting rules. Raises :class:`HasRules` or :class:`OlderDevices`."""
+    """Switch to the newest accounting rules that all devices support. Raises `HasRules` or `OlderDevices`."""
     document = await edit_document(venue, ConfigEdit())
     if document.rules >= RULES_LATEST:
         raise HasRules(f"{document.name} already uses these rules; nothing was changed")
     active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     async with open_manager(venue) as device:
-        outdated = device.views.rules.behind(active, RULES_LATEST)
-    if outdated:
-        names = ", ".join(certificate.name for certificate in outdated)
+        behind = {
+            rules: device.views.rules.behind(active, rules) for rules in range(document.rules + 1, RULES_LATEST + 1)
+        }
+    supported = [rules for rules, outdated in behind.items() if not outdated]
+    if not supported:
+        names = ", ".join(certificate.name for certificate in behind[RULES_LATEST])
         raise OlderDevices(
             f"these devices are not known to run this version: {names}. They would keep using the old accounting "
             "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them, "
             "sync this office with them ('tapmesh venue publish'), then try again. For a device that is permanently "
             "gone, run 'tapmesh venue retire'"
         )
-    await edit_document(venue, ConfigEdit(rules=RULES_LATEST))
+    await edit_document(venue, ConfigEdit(rules=max(supported)))
 
 
 def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, int]:

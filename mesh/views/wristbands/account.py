@@ -1,8 +1,9 @@
 """Compute a wristband's balance and find its double spends.
 
 Each transaction consumes one wristband record and writes the next, so the transactions form a tree. A *conflict*
-(double spend) is a fork in that tree: valid transactions that consumed the same record and wrote different ones. Any
-conflict blocks the wristband. The result depends only on the set of transactions, not on their order or on duplicates.
+(double spend) is a fork in that tree: valid transactions that consumed the same record and wrote different ones. A
+conflict blocks the wristband until a manager unblocks it. The result depends only on the set of transactions, not on
+their order or on duplicates.
 
 * The balance is credits minus debits over all branches, whatever the wristband itself shows.
 * Money is posted once per device and tap id, and once per written record. Among duplicates the smallest entry id wins.
@@ -24,6 +25,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
+from mesh.entries.case_decision import CaseDecision
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 
 _VOID: Final = int(Operation.VOID)
@@ -50,12 +52,23 @@ class Reimbursement(NamedTuple):
     """A venue-funded credit for the purchases of a clone."""
 
     entry_id: bytes
-    """First 16 bytes of the id of the till's entry."""
+    """First 16 bytes of the id of the till's or manager's entry."""
     log: int
     seq: int
     tap_id: bytes
     """The first tap of the branch that the wristband's owner disputed."""
     amount_minor: int
+    consumed: bytes = b""
+    """Hash prefix of the double-spent record."""
+
+
+class SignedDecision(NamedTuple):
+    """A manager's decision and its position. `entry_id` is a 16-byte prefix."""
+
+    body: CaseDecision
+    entry_id: bytes
+    log: int
+    seq: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +83,8 @@ class WristbandAccount:
     conflicts: tuple[ConflictBranches, ...]
     borne: tuple[Reimbursement, ...] = ()
     """Reimbursements, already included in the balance."""
+    decisions: tuple[SignedDecision, ...] = ()
+    """The effective decisions of managers (:mod:`mesh.views.wristbands.decisions`)."""
 
 
 def compute_account(

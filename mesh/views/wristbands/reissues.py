@@ -1,7 +1,8 @@
 """Detect accounts that were reissued onto more than one new wristband, which blocks all of those wristbands.
 
 Tills in different partitions may each replace the same lost wristband. If they know of different purchases they consume
-different records, so ordinary double-spend detection would miss the duplicated money.
+different records, so ordinary double-spend detection would miss the duplicated money. A manager can unblock the new
+wristband of one of the reissues.
 
 A second reissue is legitimate if money reached the old account late, such as a top-up from an offline till. Its till
 proves that it knew of the first reissue by consuming :func:`record_after_reissue`.
@@ -16,6 +17,7 @@ from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
 from mesh.views.tables import Table
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
+from mesh.views.wristbands.decisions import unblocking_decisions
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
@@ -56,8 +58,9 @@ def find_duplicate_reissues(
             account = account_of(old)
             if old == card or not any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
                 continue
-            for branches in _conflicting_reissues(account, after):
-                if any(txn.entry_id in moved_here for txn in branches.facts):
+            for branches in conflicting_reissues(account, after):
+                kept = {decision.kept for decision in unblocking_decisions(account, branches)}
+                if any(txn.entry_id in moved_here and txn.written not in kept for txn in branches.facts):
                     conflicts[old, branches.consumed] = branches
             if old not in seen:
                 seen.add(old)
@@ -65,7 +68,7 @@ def find_duplicate_reissues(
     return [(old, conflicts[old, consumed]) for old, consumed in sorted(conflicts)]
 
 
-def _conflicting_reissues(
+def conflicting_reissues(
     account: WristbandAccount, after: Mapping[bytes, bytes] | Table[bytes]
 ) -> list[ConflictBranches]:
     """Return the groups of reissues that consumed the same record, or were made without knowing of each other."""

@@ -56,3 +56,5 @@ class WristbandStanding:
     """The name of the revoked device that wrote the presented record, if no valid entry confirms the write."""
     replaced_by: TapRef | None = None
     """The reissue that retired this wristband and moved its account to another."""
+    is_rejected_copy: bool = False
+    """True if a manager unblocked another copy of the wristband, and not the one that has the presented record."""

@@ -39,7 +39,7 @@ class WristbandState:
         self.aborts_by_tap = _open_ordered_sets(tables, "aborts by tap", AbortRef._make)
         self.aborts_by_record = _open_ordered_sets(tables, "aborts by record", AbortRef._make)
         self.claims = _open_ordered_sets(tables, "reimbursement claims", ReimbursementClaim._make)
-        """Reimbursement claims by wristband id."""
+        """The claims of tills and the decisions of managers, by wristband id."""
         self.rejected: Table[TapRejection] = tables.open(
             "rejected entries", decode=TapRejection, encode=lambda reason: reason.value
         )

@@ -11,13 +11,14 @@ evaluated, and they are evaluated again whenever an abort, a fork or a revocatio
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, KeysView, Sequence
+from collections.abc import Callable, Collection, Iterable, KeysView, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
+from mesh.entries.case_decision import decode_case_decision
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
@@ -37,8 +38,9 @@ from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 from mesh.views.tables import Tables
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, canonical_form, collides, contains_field
-from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
+from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements, claims_under, decision_claim
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
@@ -96,8 +98,8 @@ class WristbandsView:
         self._next_number = len(self._state.log_numbers)
         self._pool = sharing
         self._adjustments_folded = 0
-        """Number of aborts and reimbursements folded; invalidates the account cache."""
-        self._account_cache: tuple[tuple[bytes, int, int, bool], bytes, WristbandAccount] | None = None
+        """Number of aborts and claims folded; invalidates the account cache."""
+        self._account_cache: tuple[tuple[bytes, int, int, bool, int], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
@@ -234,7 +236,20 @@ class WristbandsView:
             return
         entry_id = identifier[:HASH_PREFIX_BYTES]
         claim = ReimbursementClaim(body.consumed, body.tap_id, body.amount_minor, entry_id, number, fields[SEQ])
-        self._state.claims.edit(body.card, dict)[claim] = None
+        self._add_claim(body.card, claim)
+
+    def fold_decision(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
+        """Add a CASE_DECISION entry of an opened control log. It is ignored if it is malformed or not a manager's."""
+        try:
+            decision = decode_case_decision(body)
+        except PeerError:
+            return
+        if Role.MANAGER in roles:
+            number = self._log_numbers[log_id]
+            self._add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
+
+    def _add_claim(self, card: bytes, claim: ReimbursementClaim) -> None:
+        self._state.claims.edit(card, dict)[claim] = None
         self._adjustments_folded += 1
 
     def _reject(self, number: int, seq: int, reason: TapRejection) -> None:
@@ -253,7 +268,7 @@ class WristbandsView:
         one, while a conflict that gains a tap, or disappears and returns, is not reported twice.
         """
         is_new = False
-        for branches in self.account(card).conflicts:
+        for branches in blocking_conflicts(self.account(card)):
             reported = self._reported.setdefault((card, branches.consumed), set())
             taps = {txn.entry_id for txn in branches.facts}
             is_new |= len(taps & reported) <= 1
@@ -323,17 +338,17 @@ class WristbandsView:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
         stored = self._state.packed.get(card) or b""
         requires_corroboration = self._requires_corroboration()
-        cache_key = (card, self.trust.version, self._adjustments_folded, requires_corroboration)
+        claim_rules = self.rules() if card in self._state.claims else 0
+        cache_key = (card, self.trust.version, self._adjustments_folded, requires_corroboration, claim_rules)
         if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
             return self._account_cache[2]
         transactions = self._transactions(card)
         account = compute_account(transactions, self._invalid_ids(transactions))
         if requires_corroboration:
             account = exclude_uncorroborated(account, self._is_revoked)
-        if card in self._state.claims:
-            account = apply_reimbursements(
-                account, [claim for claim in self._state.claims[card] if self._is_claim_valid(claim)]
-            )
+        if claim_rules:
+            claims = filter(self._is_claim_valid, self._state.claims[card])
+            account = apply_reimbursements(account, claims_under(claim_rules, claims))
         self._account_cache = cache_key, stored, account
         return account
 
@@ -356,16 +371,21 @@ class WristbandsView:
         return tuple(conflict for conflict in self._conflicts(card, self.account(card)) if conflict.consumed)
 
     def _conflicts(self, card: bytes, account: WristbandAccount) -> tuple[Conflict, ...]:
-        """Return the wristband's own conflicts, and the duplicate reissues of any account that was moved onto it."""
-        conflicts = [self._conflict(card, branches) for branches in account.conflicts]
+        """Return the wristband's blocking conflicts, and the duplicate reissues of any account moved onto it."""
+        conflicts = [self._conflict(card, branches) for branches in blocking_conflicts(account)]
         if card in self._state.replaces:
             moved = find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
             conflicts += [self._conflict(old, branches) for old, branches in moved]
         return tuple(conflicts)
 
     def all_conflicts(self) -> list[Conflict]:
-        """Return the venue's provable conflicts, ordered by wristband id."""
-        return [conflict for card in sorted(self._state.candidates) for conflict in self.conflicts(card)]
+        """Return the venue's provable conflicts, including those that a manager unblocked, ordered by wristband id."""
+        cards = self.conflict_candidates()
+        return [self._conflict(card, branches) for card in cards for branches in self.account(card).conflicts]
+
+    def conflict_candidates(self) -> list[bytes]:
+        """Return the sorted ids of the wristbands that may have a conflict."""
+        return sorted(self._state.candidates)
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
         """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
@@ -381,6 +401,12 @@ class WristbandsView:
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
         sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
+        is_rejected = False
+        if account.decisions:
+            rejected = rejected_records(account)
+            is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
+            siblings = (txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented)
+            sibling = next((txn for txn in siblings if txn.written not in rejected), None)
         conflicts = self._conflicts(card, account)
         return WristbandStanding(
             status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
@@ -388,6 +414,7 @@ class WristbandsView:
             consumed_by=None if consumed_by is None else self.ref(card, consumed_by),
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
+            is_rejected_copy=is_rejected,
         )
 
     def refused(self) -> dict[tuple[bytes, int], TapRejection]:

@@ -1,0 +1,173 @@
+"""The text output of `tapmesh cases`, rendered from its JSON documents."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import zip_longest
+from typing import Final, TypeAlias
+
+from mesh.commands.cases_json import Fields
+from mesh.commands.inspection import format_time
+from mesh.core.currency import Currency
+from mesh.entries.case_decision import CaseAction
+from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.resolution import DecisionDraft
+
+_Money: TypeAlias = Callable[[int], str]
+_BRANCHES_PER_ROW: Final = 3
+_LATER_TAPS_SHOWN_MAX: Final = 10
+_ID_DIGITS: Final = 16
+_PAST_TENSE: Final = {"unblock": "Unblocked", "credit": "Credited", "write_off": "Written off"}
+
+
+def list_lines(document: Fields, *, only_open: bool) -> Iterator[str]:
+    cases, money = document["cases"], _money_format(document)
+    if not cases:
+        yield "No open case is known here." if only_open else "No double spend is known here."
+        return
+    rows = [
+        (case["id"], _status(case), money(case["at_risk_minor"]), "; ".join(map(_first_tap, case["branches"])))
+        for case in cases
+    ]
+    yield from _table([("CASE", "STATUS", "AT RISK", "SPENT AT"), *rows])
+    at_risk = [case["at_risk_minor"] for case in cases if case["resolution"] is None]
+    yield f"{len(at_risk)} open, with {money(sum(at_risk))} at risk. For details: tapmesh cases show CASE"
+
+
+def show_lines(document: Fields) -> Iterator[str]:
+    money = _money_format(document)
+    for index, case in enumerate(document["cases"]):
+        if index:
+            yield ""
+        yield f"Case {case['id']}: {_status(case)}, {money(case['at_risk_minor'])} at risk"
+        state = "was replaced" if case["is_replaced"] else "is blocked" if case["is_blocked"] else "can pay again"
+        credited = f", after a credit of {money(case['credited_minor'])}" if case["credited_minor"] else ""
+        yield f"Wristband {case['wristband']} {state}. Its account has {money(case['balance_minor'])}{credited}."
+        for start in range(0, len(case["branches"]), _BRANCHES_PER_ROW):
+            yield ""
+            yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
+        yield ""
+        yield from _status_lines(case)
+
+
+def _branch_table(branches: Sequence[Fields], money: _Money) -> Iterator[str]:
+    firsts = [branch["taps"][0] for branch in branches]
+    later = [_later_taps(branch["taps"][1:], money) for branch in branches]
+    yield from _table(
+        [
+            ("branch", *(branch["name"] for branch in branches)),
+            *_tap_rows(firsts, money),
+            *(("" if row else "then", *taps) for row, taps in enumerate(zip_longest(*later, fillvalue=""))),
+            ("net spent", *(money(branch["spent_minor"]) for branch in branches)),
+            ("last balance", *(_last_balance(branch, money) for branch in branches)),
+        ]
+    )
+
+
+def _tap_rows(taps: Sequence[Fields], money: _Money) -> list[tuple[str, ...]]:
+    return [
+        ("bar", *(tap["device"] for tap in taps)),
+        ("time", *(_time(tap["time_ms"], "%Y-%m-%d %H:%M:%S") for tap in taps)),
+        ("tap", *(_amount(tap, money) for tap in taps)),
+        ("signed entry", *((tap["entry"] or "not stored here")[:_ID_DIGITS] for tap in taps)),
+    ]
+
+
+def _later_taps(taps: Sequence[Fields], money: _Money) -> list[str]:
+    shown = [f"{_time(tap['time_ms'], '%H:%M')} {tap['device']}, {_amount(tap, money)}" for tap in taps]
+    hidden = len(shown) - _LATER_TAPS_SHOWN_MAX
+    return [*shown[:_LATER_TAPS_SHOWN_MAX], f"and {hidden} more"] if hidden > 0 else shown
+
+
+def _last_balance(branch: Fields, money: _Money) -> str:
+    balance_minor = branch["taps"][-1]["balance_minor"]
+    return "unknown" if balance_minor is None else money(balance_minor)
+
+
+def _status_lines(case: Fields) -> Iterator[str]:
+    if (decision := case["decision"]) is not None:
+        kept = f", keeping branch {decision['kept']}" if decision["kept"] else ""
+        within = f" with case {decision['case']}" if decision["case"] != case["id"] else ""
+        when = _time(decision["time_ms"], "%Y-%m-%d %H:%M")
+        yield f"{_PAST_TENSE[decision['action']]}{within} by {decision['manager']} at {when}{kept}."
+    if case["resolution"] == "reimbursed":
+        yield "A till has reimbursed the guest."
+    elif case["resolution"] is None:
+        if decision is not None:
+            yield "That decision does not cover all of these taps, so the case is open again."
+        yield "Ask the guest which branch is theirs. Then, at the office, run one of:"
+        for action in ("unblock --keep BRANCH", "credit --keep BRANCH", "write-off"):
+            yield f"  tapmesh cases resolve {case['id']} {action} --venue DIR"
+
+
+def proof_lines(proof: Fields) -> Iterator[str]:
+    taps = proof["taps"]
+    yield f"Valid: one record of wristband {proof['wristband']} was spent {len(taps)} times (case {proof['id']})."
+    for start in range(0, len(taps), _BRANCHES_PER_ROW):
+        row = taps[start : start + _BRANCHES_PER_ROW]
+        yield ""
+        yield from _table([("branch", *(tap["branch"] for tap in row)), *_tap_rows(row, str)])
+    yield ""
+    yield "Amounts are in the currency's minor unit, such as cents. Times are by each reader's own clock."
+    yield "A proof shows what was signed. It does not show later aborts, revocations or decisions."
+
+
+def decision_lines(before: DoubleSpendCase, draft: DecisionDraft, currency: Currency) -> Iterator[str]:
+    """Describe the effect of a decision on the guest, and the next step."""
+    case, money, number = replace(before, account=draft.account), currency.format, wristband_number(before.card)
+    action, kept = draft.decision.action, branch_name(draft.decision.kept)
+    if not draft.is_new:
+        yield "This decision was already in effect, so nothing changed."
+    keeping = "" if action is CaseAction.WRITE_OFF else f", keeping branch {kept}"
+    yield f"{_PAST_TENSE[action.name.lower()]} case {case.id}{keeping}."
+    change = (
+        f" (before: {money(before.credited_minor)})" if before.credited_minor not in {0, case.credited_minor} else ""
+    )
+    yield f"The venue's credit for it is {money(case.credited_minor)} in all{change}."
+    if draft.above_cap_minor:
+        yield (
+            f"A further {money(draft.above_cap_minor)} is above the cap. To credit it, raise 'tapmesh venue limits "
+            "--copy-cap' and repeat this command."
+        )
+    balance_minor = case.account.balance_minor
+    if action is CaseAction.UNBLOCK and case.is_replaced:
+        yield "The new wristband of that reissue can pay again. The others stay blocked."
+    elif action is CaseAction.UNBLOCK and case.is_blocked:
+        yield f"Another case still blocks the wristband: see 'tapmesh cases show {number}'."
+    elif action is CaseAction.UNBLOCK:
+        yield f"That copy can pay again at each reader that has the decision. Its account has {money(balance_minor)}."
+    elif balance_minor > 0:
+        yield f"The wristband stays blocked. At a till, 'reissue {number}' moves its {money(balance_minor)}."
+    else:
+        overdraft = f" The venue bears its overdraft of {money(-balance_minor)}." if balance_minor else ""
+        yield f"The wristband stays blocked, and has no money left.{overdraft}"
+
+
+def _money_format(document: Fields) -> _Money:
+    """Format amounts in the venue's currency, or in minor units while that is unknown."""
+    return str if document["currency"] is None else Currency(document["currency"], document["exponent"]).format
+
+
+def _status(case: Fields) -> str:
+    return str(case["resolution"] or "open").replace("_", " ")
+
+
+def _first_tap(branch: Fields) -> str:
+    tap = branch["taps"][0]
+    return f"{tap['device']}, {_time(tap['time_ms'], '%a %H:%M')}"
+
+
+def _amount(tap: Fields, money: _Money) -> str:
+    return f"{tap['operation'].replace('_', '-')} {money(tap['amount_minor'])}"
+
+
+def _time(time_ms: int | None, pattern: str) -> str:
+    return "unknown time" if time_ms is None else format_time(time_ms, pattern, zone=None)
+
+
+def _table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        yield "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()

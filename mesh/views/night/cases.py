@@ -1,0 +1,74 @@
+"""The double spends of the night report, with a problem for each open case."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import cache
+
+from mesh.core.chain import Genesis
+from mesh.core.entry import Entry, decode_entry
+from mesh.views.config.document import VenueConfig
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.report import Case, CaseTap, Problem, Severity
+from mesh.views.night.wording import Wording
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.cases import DoubleSpendCase, find_cases
+from mesh.views.wristbands.evidence import DoubleSpendProof
+from mesh.views.wristbands.number import wristband_number
+
+
+class HeldCases:
+    """The `CaseSource` of a device. `proofs` is called only if a tap is known from a proof but not stored in a log."""
+
+    def __init__(self, holdings: Holdings, proofs: Callable[[], Iterable[DoubleSpendProof]] = tuple) -> None:
+        self.root = holdings.views.root
+        self._holdings, self._cards = holdings, holdings.views.cards
+        self._log_ids = self._cards.log_ids()
+        self._proven = cache(lambda: [tap.entry for proof in proofs() for tap in proof.taps])
+
+    def document(self) -> VenueConfig | None:
+        return self._holdings.views.venue.document()
+
+    def disputed_wristbands(self) -> Iterable[bytes]:
+        return self._cards.conflict_candidates()
+
+    def account(self, card: bytes) -> WristbandAccount:
+        return self._cards.account(card)
+
+    def genesis(self, log: int) -> Genesis:
+        return self._holdings.geneses[self._log_ids[log]]
+
+    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
+        log_id = self._log_ids[log]
+        for batch in self._holdings.batches(log_id, seq, seq):
+            yield from map(decode_entry, batch.entries)
+        yield from (entry for entry in self._proven() if (entry.log_id, entry.seq) == (log_id, seq))
+
+
+def cases_section(holdings: Holdings, wording: Wording) -> tuple[tuple[Case, ...], list[Problem]]:
+    """Return all cases, the open ones first, and their problems."""
+    cases = find_cases(HeldCases(holdings))
+    return tuple(map(_summarise, cases)), [_problem(case, wording) for case in cases if case.resolution is None]
+
+
+def _summarise(case: DoubleSpendCase) -> Case:
+    taps = tuple(
+        CaseTap(tap.device, tap.time_ms, tap.transaction.named_operation.name.lower(), tap.transaction.amount_minor)
+        for tap in (branch.taps[0] for branch in case.branches)
+        if tap.time_ms is not None
+    )
+    resolution = None if case.resolution is None else case.resolution.value
+    return Case(case.id, wristband_number(case.card), case.conflict.at_risk_minor, resolution, taps)
+
+
+def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
+    number, at_risk_minor = wristband_number(case.card), case.conflict.at_risk_minor
+    first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
+    places = f"{first} and {len(others)} other bars" if len(others) > 1 else " and ".join((first, *others))
+    event = "Double spend" if case.decision is None else "New double spend"
+    text = f"{event} of wristband {number} at {places}: {wording.money(at_risk_minor)} at risk."
+    command = f"'tapmesh cases show {number}'"
+    remedy = f"See {command}, and resolve it at the office."
+    if not case.is_replaced:
+        remedy = f"Send the guest to a till, or see {command} and resolve it at the office."
+    return Problem("double_spend", Severity.WARNING, number, text, remedy, at_risk_minor)

@@ -1,0 +1,298 @@
+"""Double spends as *cases* for people: named branches, their signed taps, and the resolution.
+
+A case is one record that was spent more than once, or one account that was reissued from different records. Case ids
+and branch names derive from wristband records, so they are the same on every device and in the ledger.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, Protocol
+
+from mesh.core.certificate import VenueRoot
+from mesh.core.chain import Genesis
+from mesh.core.device_name import folded_name
+from mesh.core.entry import Entry
+from mesh.entries.case_decision import CaseAction
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
+from mesh.errors import LocalError
+from mesh.limits import DOUBLE_SPEND_TAPS_MAX
+from mesh.views.config.document import VenueConfig
+from mesh.views.wristbands.account import (
+    ConflictBranches,
+    SignedDecision,
+    WristbandAccount,
+    index_by_record_read,
+    walk_branch,
+)
+from mesh.views.wristbands.decisions import blocking_conflicts, covering_decisions, other_branches
+from mesh.views.wristbands.evidence import DoubleSpendProof, prove_double_spend
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.reimbursements import net_debit
+from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
+
+_ID_SUFFIX_DIGITS: Final = 8
+_BRANCH_NAME_DIGITS: Final = 6
+_CASES_SUGGESTED_MAX: Final = 8
+
+
+class NoSuchCase(LocalError):
+    """The name of a case or branch is unknown or ambiguous."""
+
+
+class NoProof(LocalError):
+    """The stored entries are not sufficient for a proof."""
+
+
+class CaseSource(Protocol):
+    """The accounts and entries of a device or of the ledger. `log` is the local number in `Transaction.log`."""
+
+    @property
+    def root(self) -> VenueRoot: ...
+
+    def document(self) -> VenueConfig | None: ...
+
+    def disputed_wristbands(self) -> Iterable[bytes]:
+        """Return at least the wristbands that have a double spend."""
+
+    def account(self, card: bytes) -> WristbandAccount: ...
+
+    def genesis(self, log: int) -> Genesis: ...
+
+    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
+        """Return the stored entries at a position. A forked log has several."""
+
+
+class Resolution(StrEnum):
+    UNBLOCKED = "unblocked"
+    CREDITED = "credited"
+    WRITTEN_OFF = "written_off"
+    REIMBURSED = "reimbursed"
+    """A till has repaid all spending of the other branches, so no decision is needed."""
+
+
+_RESOLUTIONS: Final = {
+    CaseAction.UNBLOCK: Resolution.UNBLOCKED,
+    CaseAction.CREDIT: Resolution.CREDITED,
+    CaseAction.WRITE_OFF: Resolution.WRITTEN_OFF,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class BranchTap:
+    transaction: Transaction
+    genesis: Genesis
+    entry: Entry | None
+    """None if the tap is known only from a proof, and its log has not arrived."""
+
+    @property
+    def device(self) -> str:
+        return self.genesis.certificate.name
+
+    @property
+    def time_ms(self) -> int | None:
+        return None if self.entry is None else self.entry.time_ms
+
+    @property
+    def record(self) -> WristbandRecord | None:
+        """The record that the tap wrote. For a reissue, that is the new wristband's."""
+        return None if self.entry is None else decode_record(decode_tap(self.entry.body).written[:RECORD_BYTES])
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """One of the conflicting taps, followed by its descendants."""
+
+    taps: tuple[BranchTap, ...]
+
+    @property
+    def first_record(self) -> bytes:
+        return self.taps[0].transaction.written
+
+    @property
+    def name(self) -> str:
+        return branch_name(self.first_record)
+
+    @property
+    def is_reissue(self) -> bool:
+        return self.taps[0].transaction.operation == MOVED_AWAY
+
+    @property
+    def spent_minor(self) -> int:
+        return net_debit(tap.transaction for tap in self.taps)
+
+
+@dataclass(frozen=True, slots=True)
+class DoubleSpendCase:
+    card: bytes
+    conflict: ConflictBranches
+    account: WristbandAccount
+    branches: tuple[Branch, ...]
+    """Oldest first, by the devices' clocks."""
+    resolution: Resolution | None
+    """None while the case is open."""
+    decision: SignedDecision | None
+    """The decision that resolves the case, which may be that of an enclosing case. In an open case, an outdated one."""
+
+    @property
+    def id(self) -> str:
+        return case_id(self.card, self.conflict.consumed)
+
+    @property
+    def credited_minor(self) -> int:
+        """The sum that tills and managers have credited for this case."""
+        return sum(credit.amount_minor for credit in self.account.borne if credit.consumed == self.conflict.consumed)
+
+    @property
+    def is_replaced(self) -> bool:
+        """True if the account was moved to another wristband."""
+        return bool(outgoing_reissues(self.account))
+
+    @property
+    def is_blocked(self) -> bool:
+        """True if no copy of the wristband can pay, because of this case or another one."""
+        return self.is_replaced or bool(blocking_conflicts(self.account))
+
+
+def case_id(card: bytes, consumed: bytes) -> str:
+    """Return a case's id, which begins with its wristband's number, as in ``3f9a-77c2-5d1e90ab``."""
+    return f"{wristband_number(card)}-{hashlib.sha256(card + consumed).hexdigest()[:_ID_SUFFIX_DIGITS]}"
+
+
+def branch_name(first_record: bytes) -> str:
+    """Return a branch's name, given the hash of the record that its first tap wrote."""
+    return first_record.hex()[:_BRANCH_NAME_DIGITS]
+
+
+def find_cases(source: CaseSource) -> list[DoubleSpendCase]:
+    """Return all cases: the open ones first, then by descending amount at risk."""
+    cases = [case for card in source.disputed_wristbands() for case in cases_of(source, card)]
+    return sorted(cases, key=lambda case: (case.resolution is not None, -case.conflict.at_risk_minor, case.id))
+
+
+def cases_of(source: CaseSource, card: bytes) -> Iterator[DoubleSpendCase]:
+    """Yield the cases of one wristband."""
+    account = source.account(card)
+    if not account.conflicts:
+        return
+    children = index_by_record_read(account.counted)
+    for conflict in (*account.conflicts, *_reissues_of_different_records(source, account)):
+        branches = [
+            Branch(tuple(read_tap(source, tap) for tap in walk_branch(first, children))) for first in conflict.facts
+        ]
+        branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
+        yield DoubleSpendCase(card, conflict, account, tuple(branches), *_resolution(account, conflict))
+
+
+def read_entry(source: CaseSource, position: Transaction | SignedDecision) -> Entry | None:
+    entries = source.entries_at(position.log, position.seq)
+    return next((entry for entry in entries if entry.id.startswith(position.entry_id)), None)
+
+
+def read_tap(source: CaseSource, transaction: Transaction) -> BranchTap:
+    return BranchTap(transaction, source.genesis(transaction.log), read_entry(source, transaction))
+
+
+def _reissues_of_different_records(source: CaseSource, account: WristbandAccount) -> list[ConflictBranches]:
+    after = {
+        reissue.consumed: record_hash(record_after_reissue(decode_tap(entry.body).about))[:HASH_PREFIX_BYTES]
+        for reissue in outgoing_reissues(account)
+        if (entry := read_entry(source, reissue)) is not None
+    }
+    return [conflict for conflict in conflicting_reissues(account, after) if not conflict.consumed]
+
+
+def _resolution(
+    account: WristbandAccount, conflict: ConflictBranches
+) -> tuple[Resolution | None, SignedDecision | None]:
+    own = next((signed for signed in account.decisions if signed.body.consumed == conflict.consumed), None)
+    if covering := covering_decisions(account, conflict):
+        decision = own if own is not None and own in covering else covering[0]
+        return _RESOLUTIONS[decision.body.action], decision
+    return (Resolution.REIMBURSED if _is_reimbursed(account, conflict) else None), own
+
+
+def _is_reimbursed(account: WristbandAccount, conflict: ConflictBranches) -> bool:
+    """Return True if a till has repaid one of two branches in full."""
+    decided = {signed.entry_id for signed in account.decisions}
+    return len(conflict.facts) == 2 and any(
+        credit.amount_minor >= net_debit(other_branches(account, conflict, kept.written))
+        for credit in account.borne
+        if credit.consumed == conflict.consumed and credit.entry_id not in decided
+        for kept in conflict.facts
+        if kept.tap_id != credit.tap_id
+    )
+
+
+def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpendCase]:
+    """Return the cases of one wristband that `name` selects, or raise :class:`NoSuchCase`.
+
+    `name` is a prefix of a case id or of a wristband id. Case, spaces and separators are ignored.
+    """
+    digits = re.sub(r"[\W_]", "", name).lower().removeprefix("0x")
+    matches = [
+        case
+        for case in cases
+        if digits and (case.id.replace("-", "").startswith(digits) or case.card.hex().startswith(digits))
+    ]
+    if not matches:
+        raise NoSuchCase(
+            f"no case or double-spent wristband {name!r} is known here. Its taps may not have arrived, or one of them "
+            "was aborted or revoked. 'tapmesh cases list' shows the known cases"
+        )
+    if len({case.card for case in matches}) > 1:
+        raise _ambiguous(name, matches)
+    return matches
+
+
+def select_case(name: str, cases: Iterable[DoubleSpendCase]) -> DoubleSpendCase:
+    """Return the only case that `name` selects, or raise :class:`NoSuchCase`."""
+    first, *others = matches = match_cases(name, cases)
+    if others:
+        raise _ambiguous(name, matches)
+    return first
+
+
+def _ambiguous(name: str, matches: Sequence[DoubleSpendCase]) -> NoSuchCase:
+    ids = ", ".join(case.id for case in matches[:_CASES_SUGGESTED_MAX])
+    more = ", ..." if len(matches) > _CASES_SUGGESTED_MAX else ""
+    return NoSuchCase(f"{name!r} matches {len(matches)} cases. Give one of their ids: {ids}{more}")
+
+
+def select_branch(name: str, case: DoubleSpendCase) -> Branch:
+    """Find a branch by its name, or by the device of its first tap. Raise :class:`NoSuchCase` otherwise."""
+    matches = [branch for branch in case.branches if branch.name == name.strip().lower()] or [
+        branch for branch in case.branches if folded_name(branch.taps[0].device) == folded_name(name)
+    ]
+    if len(matches) != 1:
+        problem = "names several branches" if matches else "is not a branch"
+        raise NoSuchCase(f"{name!r} {problem} of case {case.id}. Give one of these names: {branch_choices(case)}")
+    return matches[0]
+
+
+def branch_choices(case: DoubleSpendCase) -> str:
+    return ", ".join(f"{branch.name} (at {branch.taps[0].device})" for branch in case.branches)
+
+
+def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
+    """Build a case's proof from the first tap of each branch, or raise :class:`NoProof`."""
+    if not case.conflict.consumed:
+        raise NoProof(
+            f"case {case.id} has no proof: its reissues named different records of the wristband, and a proof shows "
+            "one record spent twice. 'tapmesh log show' prints the signed entries"
+        )
+    firsts = (branch.taps[0] for branch in case.branches)
+    signed = [(tap.genesis.entry, tap.entry.data) for tap in firsts if tap.entry is not None][:DOUBLE_SPEND_TAPS_MAX]
+    proof = prove_double_spend(root, signed)[0] if len(signed) > 1 else None
+    if proof is None:
+        raise NoProof(
+            f"fewer than two correctly signed taps of case {case.id} are stored here. Let this device catch up, or "
+            "export the case from a gateway or from the ledger"
+        )
+    return proof

@@ -1,0 +1,66 @@
+"""The effect of managers' decisions on blocked wristbands (accounting rules version 3).
+
+* Each double spend has at most one *effective* decision: the highest number wins, then the largest amount, then the
+  smallest entry id.
+* A decision *covers* a double spend if it lists every tap of its branches, except those of the branch that it keeps.
+  That includes a double spend within a rejected branch. A tap that the manager had not seen reopens the case.
+* A double spend blocks its wristband unless an effective UNBLOCK decision covers it.
+* An UNBLOCK decision permanently *rejects* the records that it lists, so that the other copies cannot pay.
+
+:mod:`mesh.views.wristbands.reimbursements` computes the credit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from mesh.entries.case_decision import CaseAction, CaseDecision
+from mesh.entries.transaction import Transaction
+from mesh.views.wristbands.account import (
+    ConflictBranches,
+    SignedDecision,
+    WristbandAccount,
+    index_by_record_read,
+    walk_branch,
+)
+
+
+def effective_decisions(decisions: Iterable[SignedDecision]) -> tuple[SignedDecision, ...]:
+    """Return the winner for each double spend of one wristband."""
+    effective: dict[bytes, SignedDecision] = {}
+    for signed in sorted(decisions, key=lambda one: (-one.body.number, -one.body.amount_minor, one.entry_id)):
+        effective.setdefault(signed.body.consumed, signed)
+    return tuple(effective.values())
+
+
+def other_branches(account: WristbandAccount, conflict: ConflictBranches, kept: bytes) -> list[Transaction]:
+    """Return the taps on all branches of a double spend, except the branch whose first tap wrote `kept`."""
+    children = index_by_record_read(account.counted)
+    return [tap for first in conflict.facts if first.written != kept for tap in walk_branch(first, children)]
+
+
+def covering_decisions(account: WristbandAccount, conflict: ConflictBranches) -> list[SignedDecision]:
+    """Return the effective decisions that cover a double spend."""
+    return [
+        signed
+        for signed in account.decisions
+        if all(tap.written in signed.body.seen for tap in other_branches(account, conflict, signed.body.kept))
+    ]
+
+
+def unblocking_decisions(account: WristbandAccount, conflict: ConflictBranches) -> list[CaseDecision]:
+    """Return the decisions that lift the block of a double spend."""
+    return [signed.body for signed in covering_decisions(account, conflict) if signed.body.action is CaseAction.UNBLOCK]
+
+
+def blocking_conflicts(account: WristbandAccount) -> tuple[ConflictBranches, ...]:
+    """Return the double spends that block the wristband."""
+    if not account.decisions:
+        return account.conflicts
+    return tuple(conflict for conflict in account.conflicts if not unblocking_decisions(account, conflict))
+
+
+def rejected_records(account: WristbandAccount) -> set[bytes]:
+    """Return the hash prefixes of the records that belong to copies of an unblocked wristband."""
+    unblocks = (signed.body for signed in account.decisions if signed.body.action is CaseAction.UNBLOCK)
+    return {record for decision in unblocks for record in decision.seen}

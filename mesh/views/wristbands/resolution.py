@@ -1,0 +1,181 @@
+"""Draft a manager's decision about a case, and refuse one that would be useless or could pay twice.
+
+These checks run only at the office, on what it knows. Convergence does not depend on them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from mesh.entries.case_decision import CaseAction, CaseDecision
+from mesh.entries.rules import RULES_DECISIONS
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.errors import LocalError
+from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
+from mesh.views.config.document import VenueConfig
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, branch_choices, branch_name, read_tap
+from mesh.views.wristbands.decisions import other_branches, rejected_records
+from mesh.views.wristbands.reimbursements import cap_left_minor, net_debit, preview_decision
+
+
+class CannotResolve(LocalError):
+    """The decision was refused, and nothing was signed."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"{reason}. Nothing was changed")
+
+
+@dataclass(frozen=True, slots=True)
+class DecisionDraft:
+    decision: CaseDecision
+    is_new: bool
+    """False if the same decision is already in effect."""
+    above_cap_minor: int
+    """The spending of the other branches that the cap leaves uncredited."""
+    account: WristbandAccount
+    """The wristband's account once the decision is in effect."""
+
+
+def require_decision_rules(config: VenueConfig) -> None:
+    if config.rules < RULES_DECISIONS:
+        raise CannotResolve(
+            f"this event uses version {config.rules} of the accounting rules, and decisions need version "
+            f"{RULES_DECISIONS}. Update every reader, gateway and settlement service, then run 'tapmesh venue edit "
+            "--newest-rules'"
+        )
+
+
+def draft_decision(
+    source: CaseSource, case: DoubleSpendCase, action: CaseAction, kept: Branch | None, config: VenueConfig
+) -> DecisionDraft:
+    """Return the decision to sign, or raise :class:`CannotResolve`. `kept` is the guest's branch."""
+    require_decision_rules(config)
+    previous = _previous_decision(case)
+    if action is CaseAction.WRITE_OFF:
+        decision = _write_off(case, previous, config)
+    elif kept is None:
+        raise CannotResolve(f"name the guest's own branch with --keep: {branch_choices(case)}")
+    else:
+        decision = _credit(case, action, kept, previous, config)
+    if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
+        raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
+    uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
+    is_credit = action is not CaseAction.WRITE_OFF
+    above_cap_minor = max(0, _credit_with(case, uncapped) - _credit_with(case, decision)) if is_credit else 0
+    if action is CaseAction.UNBLOCK and kept is not None:
+        _check_unblock(source, case, kept, above_cap_minor, config)
+    if previous is not None and is_credit:
+        _check_superseding(case, previous, decision)
+    is_new = previous is None or replace(previous, number=decision.number) != decision
+    return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
+
+
+def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
+    decisions = (signed.body for signed in case.account.decisions)
+    return next((decision for decision in decisions if decision.consumed == case.conflict.consumed), None)
+
+
+def _write_off(case: DoubleSpendCase, previous: CaseDecision | None, config: VenueConfig) -> CaseDecision:
+    """Close the case without a credit. An earlier credit stays if the guest has used it."""
+    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, b""))
+    number = 1 if previous is None else previous.number + 1
+    consumed, cap_minor = case.conflict.consumed, _cap_minor(config)
+    decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
+    if previous is not None and (_has_paid_since(case, previous) or _takes_back_reissued_money(case, decision)):
+        seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
+        return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen)
+    return decision
+
+
+def _credit(
+    case: DoubleSpendCase, action: CaseAction, kept: Branch, previous: CaseDecision | None, config: VenueConfig
+) -> CaseDecision:
+    """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
+    others = other_branches(case.account, case.conflict, kept.first_record)
+    spent_minor = net_debit(tap for tap in others if tap.operation != MOVED_AWAY)
+    revived_taps = previous.revived_taps if previous is not None and previous.kept == kept.first_record else 0
+    return CaseDecision(
+        case.card,
+        case.conflict.consumed,
+        number=1 if previous is None else previous.number + 1,
+        action=action,
+        kept=kept.first_record,
+        revived_taps=revived_taps or (len(kept.taps) if action is CaseAction.UNBLOCK else 0),
+        amount_minor=max(0, min(spent_minor, cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config)))),
+        cap_minor=_cap_minor(config),
+        seen=frozenset(tap.written for tap in others),
+    )
+
+
+def _cap_minor(config: VenueConfig) -> int:
+    return min(config.caps.copy_minor, AMOUNT_MINOR_MAX)
+
+
+def _credit_with(case: DoubleSpendCase, decision: CaseDecision) -> int:
+    """Return the sum of the wristband's credits if the decision were in effect."""
+    return sum(credit.amount_minor for credit in preview_decision(case.account, decision).borne)
+
+
+def _check_unblock(
+    source: CaseSource, case: DoubleSpendCase, kept: Branch, above_cap_minor: int, config: VenueConfig
+) -> None:
+    if kept.is_reissue and sum(branch.is_reissue for branch in case.branches) > 1:
+        return  # This unblocks the new wristband that the kept reissue wrote.
+    if case.is_replaced:
+        raise CannotResolve(
+            "this wristband was replaced by a new one, so it cannot pay again. Credit it or write it off"
+        )
+    others = [signed for signed in case.account.decisions if signed.body.consumed != case.conflict.consumed]
+    if kept.first_record in rejected_records(replace(case.account, decisions=tuple(others))):
+        raise CannotResolve(f"branch {kept.name} belongs to a copy that the decision on another case has rejected")
+    if above_cap_minor:
+        money = config.currency.format
+        raise CannotResolve(
+            f"the other branches spent {money(above_cap_minor)} more than the venue's cap of "
+            f"{money(config.caps.copy_minor)} allows, so the wristband would show money that its account lacks. Raise "
+            "the cap with 'tapmesh venue limits --copy-cap', or credit the case and reissue the wristband at a till"
+        )
+    if (stray := _find_unattributed_tap(source, case)) is not None:
+        raise CannotResolve(
+            f"entries of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
+            "could belong to any copy. Wait for the missing entries, or credit the case and reissue the wristband at "
+            "a till"
+        )
+
+
+def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transaction | None:
+    """Find a tap after the double spend that a gap in the history separates from every branch."""
+
+    def record_seq(tap: Transaction) -> int:
+        record = read_tap(source, tap).record
+        return 0 if record is None else record.seq
+
+    written = {BLANK, case.conflict.consumed, *(tap.written for tap in case.account.counted)}
+    fork_seq = max(map(record_seq, case.conflict.facts))
+    return next(
+        (tap for tap in case.account.counted if tap.consumed not in written and record_seq(tap) > fork_seq), None
+    )
+
+
+def _check_superseding(case: DoubleSpendCase, previous: CaseDecision, decision: CaseDecision) -> None:
+    if decision.kept != previous.kept and _has_paid_since(case, previous):
+        raise CannotResolve(
+            f"branch {branch_name(previous.kept)} was unblocked and has been used since. Keeping another branch would "
+            "pay the same money twice"
+        )
+    if _takes_back_reissued_money(case, decision):
+        raise CannotResolve("the earlier credit was larger, and a till has already moved it to a new wristband")
+
+
+def _has_paid_since(case: DoubleSpendCase, previous: CaseDecision) -> bool:
+    """Return True if the branch that `previous` kept has been used since it was unblocked."""
+    return any(
+        branch.first_record == previous.kept and 0 < previous.revived_taps < len(branch.taps)
+        for branch in case.branches
+    )
+
+
+def _takes_back_reissued_money(case: DoubleSpendCase, decision: CaseDecision) -> bool:
+    balance_minor = preview_decision(case.account, decision).balance_minor
+    return case.is_replaced and balance_minor < min(0, case.account.balance_minor)
