@@ -8,6 +8,7 @@ from typing import Any, Final
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.views.night.bars import describe_bar, unsettled_problems
+from mesh.views.night.cases import cases_section
 from mesh.views.night.completeness import NightProgress, measure_nights
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.money import money_section
@@ -51,7 +52,9 @@ def night_report(
     ]
     bars = tuple(bar for bar, _ in described)
     is_complete = progress.is_complete and all(one.is_complete for one in earlier)
+    cases, case_problems = cases_section(holdings, wording)
     problems = [
+        *case_problems,
         *presence_problems(holdings, presence, live, wording, is_complete=is_complete),
         *(problem for _, problem in described if problem is not None),
         *unsettled_problems(bars),
@@ -78,7 +81,7 @@ def night_report(
         money=money.places,
         drawers=money.drawers,
         losses=money.losses,
-        cases=(),
+        cases=cases,
         latency=presence.latency,
     )
 
