@@ -25,6 +25,8 @@ from typing import Any, Final, Self, TypeAlias
 TREE: Final = Path(__file__).resolve().parents[1]
 PATIENCE_S: Final = 60
 """Timeout for hung programs. No test draws conclusions from durations."""
+HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
+"""Events that recur even when a program is stuck."""
 PORTS: Final = range(20_000, 32_000)
 """Below Linux's ephemeral port range."""
 PORT_SHARES: Final = 16
@@ -131,10 +133,11 @@ class Program:
         return self.until_within(PATIENCE_S, *events)
 
     def until_within(self, seconds: float, *events: str) -> Line:
-        """Like `until`, but raise `queue.Empty` after `seconds` without output."""
+        """Like `until`, but raise `queue.Empty` after `seconds` without output other than that of heartbeats."""
+        deadline = time.monotonic() + seconds
         while True:
             try:
-                text = self._lines.get(timeout=seconds)
+                text = self._lines.get(timeout=max(0, deadline - time.monotonic()))
             except queue.Empty as silence:
                 silence.add_note(f"waiting for {events}; the last events were {self.seen[-8:]}")
                 raise
@@ -144,6 +147,8 @@ class Program:
             self.seen.append(line)
             if line["event"] in events:
                 return line
+            if line["event"] not in HEARTBEAT_EVENTS:
+                deadline = time.monotonic() + seconds
 
     def type(self, text: str) -> None:
         """Write a line to standard input."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import time
 from collections.abc import Iterator, Sequence
 from functools import partial
@@ -21,7 +22,7 @@ from mesh.commands.running import run_interruptible
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.join_code import parse_code
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
@@ -38,12 +39,8 @@ from mesh.spreadsheets.devices import read_device_list
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600
-_COMMAND_BY_ROLE: Final = {
-    Role.READER: "reader",
-    Role.GATEWAY: "gateway",
-    Role.SETTLEMENT: "settlement",
-    Role.COURIER: "courier",
-}
+_PROGRAMS: Final = ((SELLING, "reader"), ({Role.COURIER}, "courier"), ({Role.GATEWAY}, "gateway"))
+"""A device joins the mesh with the first program that one of its roles allows. Each of them can forward."""
 
 
 @click.command()
@@ -88,9 +85,21 @@ def _print_join_result(joined: JoinResult, directory: Path) -> None:
         f"{joined.entries} new entries of the venue" if joined.entries else "nothing new: this device is up to date"
     )
     echo(f"Venue fingerprint {joined.venue_fingerprint}; {imported}.")
-    programs = [name for role, name in _COMMAND_BY_ROLE.items() if role in joined.certificate.roles] or ["node"]
-    zone = "" if joined.zone or programs[0] == "settlement" else " --zone ZONE"
-    echo(f"Next: tapmesh doctor --dir {directory}, then: tapmesh {programs[0]} run --dir {directory}{zone}")
+    first, *others = suggest_programs(joined.certificate.roles, directory, has_zone=bool(joined.zone))
+    echo(f"Next: tapmesh doctor --dir {shlex.quote(str(directory))}, then: {first}")
+    echo_lines(f"In another terminal: {command}" for command in others)
+
+
+def suggest_programs(roles: frozenset[Role], directory: Path, *, has_zone: bool) -> list[str]:
+    """Return the command lines that put all of a device's roles to use. Capitals mark what the operator fills in."""
+    where = f"--dir {shlex.quote(str(directory))}"
+    commands = [f"tapmesh settlement run {where} --listen 0.0.0.0:7443"] if Role.SETTLEMENT in roles else []
+    program = next((name for needed, name in _PROGRAMS if roles & needed), None if commands else "node")
+    if program is not None:
+        zone = "" if has_zone else " --zone ZONE"
+        upstream = " --upstream https://SETTLEMENT_HOST:7443" if Role.GATEWAY in roles else ""
+        commands.append(f"tapmesh {program} run {where}{zone}{upstream}")
+    return commands
 
 
 # -- Office commands ---------------------------------------------------------------------------------------------------

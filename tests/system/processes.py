@@ -76,6 +76,7 @@ def until_stored(program: Program, entries: int) -> Line:
     """Wait until the program stores exactly this many entries."""
     while True:
         line = program.until("held")
+        assert line["entries"] <= entries
         if line["entries"] == entries:
             return line
 

@@ -52,6 +52,7 @@ class Liveness:
         now_ms: The observer's clock.
         linked: The serials of its current peers; None if it is not running.
         stamps: A device's serial and the timestamp of its newest entry, for each log or for each device.
+        polls: A device's serial and the time of its last request, if the observer is a settlement service.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class Liveness:
         now_ms: int,
         linked: Collection[int] | None,
         stamps: Iterable[tuple[int, int]],
+        polls: Iterable[tuple[int, int]] = (),
     ) -> None:
         self._now_ms = now_ms
         self.logs = list(views.heartbeats.logs())
@@ -76,6 +78,8 @@ class Liveness:
         for serial, stamp_ms in stamps:
             promise_s = self.newest[serial].newest.next_s if serial in self.newest else DEFAULT_PROMISE_S
             self._add(serial, _Sign(stamp_ms - self.skew_ms(serial), False, promise_s))
+        for serial, poll_ms in polls:  # An uplink polls every second, so a longer pause is the loss of a link.
+            self._signs[serial].append(_Sign(min(poll_ms, now_ms), True, 0, views.devices.by_serial(observer)))
         self._stopped = observer if linked is None else None
         if linked is not None:
             self._signs[observer].append(_Sign(now_ms + 1, False, 0))

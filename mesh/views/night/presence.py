@@ -46,7 +46,8 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     views, own = holdings.views, holdings.certificate.serial
     stamps = [(holdings.geneses[log_id].certificate.serial, ms) for log_id, ms in holdings.last_ms.items()]
     linked = None if live is None else {int(peer["serial"]) for peer in live["peers"]}
-    liveness = Liveness(views, own, now_ms, linked, stamps)
+    contacts = () if live is None else live.get("settlement", {}).get("contacts", ())
+    liveness = Liveness(views, own, now_ms, linked, stamps, [(int(one["serial"]), one["unix_ms"]) for one in contacts])
     visits = sorted(_phone_visits(views, liveness))
     zones, last_visits = _zones(liveness, live), {visit.serial: visit for visit in visits}
     devices = {

@@ -98,6 +98,17 @@ async def test_one_second_of_traffic_fits_in_one_upload():
     assert uplink.requests == ["Control Money Samples", "checks", "receipts"]
 
 
+async def test_telemetry_is_forwarded_without_being_reported():
+    uplink, notices = Uplink(Logs({"Money": 5}), bytes_per_s=125_000), []
+    gateway = sender(uplink, notices.append)
+    await gateway.run_round()
+    notices.clear()
+    uplink.logs.entries["Samples"] = 1
+    assert gateway.remaining() == 0
+    await gateway.run_round()
+    assert ("Samples" in uplink.requests, notices) == (True, [])
+
+
 async def test_entries_arriving_during_a_resend_do_not_count_as_changed():
     uplink = Uplink(Logs({"Money": 5}), bytes_per_s=125_000, arrivals={"More": 3})
     notices: list[SenderNotice] = []

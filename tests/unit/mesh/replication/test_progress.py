@@ -130,3 +130,14 @@ def test_unsolicited_plan_is_ignored():
     node = newcomer()
     node.hears(1, TransferPlan(LOG.log_id, 10, 3000))
     assert status(node).coming == InboundTransfer(0, 0)
+
+
+def test_telemetry_leaves_a_link_in_step():
+    node = holding(COURIER, LOG, CONTROL)
+    node.meets(1, TILL)
+    node.meets(2, BAR)
+    node.hears_run(2, run_of(written(BAR, 1, lane=Lane.TELEMETRY), 0, 0))
+    assert status(node).entries == 15
+    assert (peer(node, 1).in_step, peer(node, 1).they_lack) == (True, NOTHING)
+    node.hears(1, Digest(bytes(32)))
+    assert not peer(node, 1).in_step, "it may have anything"

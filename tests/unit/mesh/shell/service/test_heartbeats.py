@@ -1,0 +1,67 @@
+"""The heartbeats of a real device, on a virtual clock."""
+
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.end import EndBody
+from mesh.entries.heartbeat import ContactType, UplinkState
+from mesh.shell.devices.device import open_device
+from mesh.shell.service.heartbeats import HeartbeatWriter
+from tests.checkpointed import run_virtually, runtime
+from tests.factory import Venue
+
+VENUE = Venue()
+BAR, PEER = VENUE.device("bar A", Role.READER), VENUE.device("bar B", Role.READER)
+
+
+@asynccontextmanager
+async def beating(directory):
+    async with (
+        open_device(directory, zone="north", surroundings=runtime(10**6)) as device,
+        trio.open_nursery() as tasks,
+    ):
+        tasks.start_soon(HeartbeatWriter(device).run)
+        yield device
+        tasks.cancel_scope.cancel()
+
+
+def newest(device):
+    return next((log.newest for log in device.views.heartbeats.logs()), None)
+
+
+def test_failed_uplink_and_lost_peer_are_reported_before_the_next_heartbeat_is_due(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            for number in range(200):
+                device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
+            device.uplinks.append(uplink := SimpleNamespace(reached=True, remaining=lambda: 4))
+            sale = await device.append(Lane.MONEY, Kind.SALE, b"")
+            await trio.sleep(100)
+            assert (newest(device).next_s, newest(device).money) == (80, (sale.log_id, 1))
+            assert newest(device).uplink == UplinkState(None, 4)
+            uplink.reached = False
+            await trio.sleep(6)
+            assert newest(device).uplink == UplinkState(3, 4)
+            device.neighbours.on_link_ended(PEER.certificate, trio.current_time(), has_failed=True)
+            await trio.sleep(6)
+            assert [contact.type for contact in newest(device).contacts] == [ContactType.LOST]
+
+    run_virtually(scenario)
+
+
+def test_heartbeats_do_not_reopen_a_closed_bar(tmp_path):
+    async def scenario():
+        directory = BAR.write_directory(tmp_path / "bar")
+        async with beating(directory) as device:
+            await device.append(Lane.CONTROL, Kind.END, EndBody(None, ()).encode())
+            await trio.sleep(6)
+            assert newest(device) is not None
+            assert device.views.ends.ended(device.trust.counts)
+        async with beating(directory) as replica:
+            await trio.sleep(30)
+            assert replica.views.ends.ended(replica.trust.counts)
+
+    run_virtually(scenario)
