@@ -11,7 +11,7 @@ from typing import Final
 from mesh.dashboard import sections
 from mesh.dashboard.text import amount, clock, count, name_list
 from mesh.dashboard.zone_map import render_map
-from mesh.dashboard.zones import group_by_zone
+from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.views.night.report import NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
@@ -43,8 +43,8 @@ def _verdict(report: NightReport) -> Markup:
 
 
 def _summary(report: NightReport) -> Iterator[str]:
-    if report.problems:
-        yield f"{count(len(report.problems), 'problem')}."
+    if report.devices:
+        yield f"{count_states(report.devices)}."
     if missing_minor := sum(device.money.missing_minor for device in report.devices):
         yield f"At least {report.currency} {amount(report, missing_minor)} has not arrived here."
     if not report.observer.is_running:
@@ -75,9 +75,9 @@ def _money(report: NightReport) -> Markup:
 def _problems(report: NightReport) -> Markup:
     groups = _group_problems(report.problems)
     items = [tag(f"li.{group[0].severity}", _problem(report, group[0]), _folded(report, group[1:])) for group in groups]
-    return sections.section(
-        "problems", "Problems, worst first", tag("ol", items) if items else sections.note("No problem is known.")
-    )
+    if not items:
+        return sections.section("problems", "Problems", sections.note("None is known."))
+    return sections.section("problems", f"{count(len(report.problems), 'problem')}, worst first", tag("ol", items))
 
 
 def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:

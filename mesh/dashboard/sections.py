@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
 from mesh.dashboard.text import amount, clock, count, name_list
-from mesh.dashboard.zones import Zone, count_states, lag_by_serial, lamp
+from mesh.dashboard.zones import Zone, count_states, is_forwarding, lag_by_serial, lamp
 from mesh.views.night.report import Case, Courier, DeviceState, Drawer, Gateway, Loss, NightReport, SellingDevice
 from mesh.web.markup import Content, Markup, tag
 
@@ -126,7 +126,7 @@ def gateways(report: NightReport) -> Markup:
     def table(some: Sequence[Gateway]) -> Markup:
         return _table(("Gateway", "State", "Entries to go"), map(row, some))
 
-    ordered = sorted(report.gateways, key=lambda gateway: gateway.presence.is_active and gateway.uplink_up is True)
+    ordered = sorted(report.gateways, key=is_forwarding)
     return section("gateways", "Gateways", _fold("gateways", ordered, table) if ordered else note("None is known."))
 
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from mesh.dashboard.sections import note, section
 from mesh.dashboard.text import clock, count
-from mesh.dashboard.zones import Zone, lamp
+from mesh.dashboard.zones import Zone, is_forwarding, lamp, reachable_serials
 from mesh.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
 
@@ -61,8 +61,8 @@ def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
     title = "Zones, links and couriers"
     if not zones:
         return section("map", title, note("No device is known."))
-    boxes = list(_lay_out(zones))
-    content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box) for box in boxes]
+    boxes, reachable = list(_lay_out(zones)), reachable_serials(report)
+    content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box, reachable) for box in boxes]
     height = boxes[-1].y + boxes[-1].height + 1
     picture = tag("svg.map", content, viewBox=f"-1 0 {_WIDTH + 2} {height}", role="img", aria_label=title)
     legend = [tag(f"li.lamp.{style}", text) for style, text in _LEGEND.items()]
@@ -100,7 +100,7 @@ def _place_nodes(zone: Zone, width: float) -> Iterator[tuple[str, _Node]]:
             yield serial, _Node(name, style, x, _TITLE_HEIGHT + (row + 0.5) * _GRAPH_HEIGHT / rows, size, _LABEL_HEIGHT)
 
 
-def _box(report: NightReport, box: _Box) -> Markup:
+def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     nodes = box.nodes
     links = [link for link in report.links if link.first in nodes or link.second in nodes]
     lines = (
@@ -110,15 +110,16 @@ def _box(report: NightReport, box: _Box) -> Markup:
     )
     silent = sum(node.style.endswith("silent") for node in nodes.values())
     lag = max((link.lag_entries for link in links), default=None)
-    state = "no known link" if lag is None else f"lag {lag:,}" if lag else "in sync"
+    is_cut_off = bool(nodes) and reachable.isdisjoint(nodes)
+    state = "not linked to here" if is_cut_off else "no link" if lag is None else f"lag {lag:,}" if lag else "in sync"
     y = _TITLE_HEIGHT + _GRAPH_HEIGHT + _LINE - 4
     return tag(
         "g",
-        tag("rect.zone", width=box.width, height=box.height, rx=8),
+        tag("rect.zone.cut-off" if is_cut_off else "rect.zone", width=box.width, height=box.height, rx=8),
         _label("name", box.zone.name, box.width - 20, x=10, y=18),
         lines,
         map(_node, nodes.values()),
-        tag("text.warning" if lag else "text", state, x=10, y=y) if nodes else None,
+        tag("text.warning" if lag and not is_cut_off else "text", state, x=10, y=y) if nodes else None,
         tag("text.warning", f"{silent} silent", x=box.width - 10, y=y, text_anchor="end") if silent else None,
         _couriers(report, box, y + _LINE + 2),
         transform=f"translate({box.x} {box.y})",
@@ -146,10 +147,13 @@ def _couriers(report: NightReport, box: _Box, top: float) -> Iterator[Content]:
     """Draw the couriers that were seen last. The table of couriers has them all."""
     for index, courier in enumerate(box.zone.couriers[:_COURIERS_MAX]):
         y, sources = top + 2 * index * _LINE, courier.carrying_from
+        seen = "here now" if courier.is_connected else f"seen {clock(report, courier.seen_ms)}"
         load = f", carries {count(len(sources), 'bar')}" if sources else ""
-        yield tag("rect.phone", x=11, y=y - 8, width=12, height=21, rx=3)
+        yield tag(
+            "rect.phone.connected" if courier.is_connected else "rect.phone", x=11, y=y - 8, width=12, height=21, rx=3
+        )
         yield _label("courier", courier.name, box.width - 36, x=30, y=y)
-        yield _label("", f"{clock(report, courier.seen_ms)}{load}", box.width - 32, x=30, y=y + _LINE - 2)
+        yield _label("", seen + load, box.width - 32, x=30, y=y + _LINE - 2)
 
 
 def _zone_links(links: Sequence[Link], boxes: Sequence[_Box]) -> Iterator[Markup]:
@@ -169,7 +173,7 @@ def _ledger(boxes: Sequence[_Box]) -> Iterator[Markup]:
     """Draw the ledger, and an uplink from each zone that has a gateway."""
     middle, uplinks = _WIDTH / 2, []
     for box in (box for box in boxes if box.zone.gateways):
-        is_up = any(gateway.presence.is_active and gateway.uplink_up for gateway in box.zone.gateways)
+        is_up = any(map(is_forwarding, box.zone.gateways))
         x, y, lane = box.port[0], box.y + 16, middle + (box.port[0] - middle) / 4
         uplinks.append(is_up)
         yield tag("path.uplink" if is_up else "path.uplink.down", d=f"M{x} {y}Q{lane} {y} {lane} {y - 14}V26")

@@ -20,10 +20,10 @@ from mesh.demo.processes import ChildProcess, DemoFailed, event, run
 from mesh.demo.stage import Stage
 from mesh.shell.system.output import Output
 
-STEP_S: Final = 4.0
+STEP_S: Final = 4.5
 """The time between two sales, in which the dashboard shows the first."""
-_TOP_UP_MINOR: Final = 6000
-"""Enough for a guest's seven sales at the highest price."""
+_TOP_UP_MINOR: Final = 7500
+"""Enough for a guest's nine sales at the highest price."""
 
 
 async def watch_demo(seed: int, stage: Stage, output: Output) -> None:
@@ -38,6 +38,7 @@ async def watch_demo(seed: int, stage: Stage, output: Output) -> None:
 async def _play(seed: int, stage: Stage, output: Output) -> None:
     async with create_event(seed, stage) as venue, open_processes(stage) as children:
         demo = CloneDemo(venue, stage, children, with_courier=True)
+        courier = await _open_venue(demo)
         dashboard = await children.start(
             "Dashboard", "dashboard", str(venue.gateway), "--listen", f"{LOOPBACK}:0", "--json"
         )
@@ -45,7 +46,6 @@ async def _play(seed: int, stage: Stage, output: Output) -> None:
         output.emit("dashboard", None, address=address, directory=str(venue.gateway))
         stage.act(f"Open the dashboard: {address}")
         stage.narrate(f"It shows what the gateway knows, as does: tapmesh night {venue.gateway}")
-        courier = await _open_venue(demo)
         for number in itertools.count(1):
             await _Round(demo, courier, output, number).play()
             children.discard_output()
@@ -93,8 +93,8 @@ class _Round:
         self._begin("partition", "1. The south is cut off, and keeps selling")
         for image in (guest, original):
             await self.demo.tap("Till", image, "topup", _TOP_UP_MINOR)
-        self.demo.stage.narrate("Sales in the north reach the ledger at once. The south falls silent.")
-        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D")
+        self.demo.stage.narrate("Sales in the north reach the ledger at once. The south soon shows as silent.")
+        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D", "Bar A", "Bar B")
 
     async def _clone(self, original: Path, clone: Path) -> None:
         self._begin("clone", "2. A wristband is cloned")

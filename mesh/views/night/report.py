@@ -129,6 +129,8 @@ class Courier:
     seen_ms: int
     carrying_from: tuple[str, ...]
     """The names of the devices whose unsettled entries it carries."""
+    is_connected: bool = False
+    """True if it is a courier device with a live link."""
 
 
 @dataclass(frozen=True, slots=True)

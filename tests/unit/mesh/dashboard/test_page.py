@@ -68,6 +68,8 @@ def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
     assert len(parse(festival_night()).findall(".//*[@id='map']//g/g/title")) == 200 + 1
     text = text_of(parse(troubled_night()), "map")
     assert all(part in text for part in ("lag 12", "2 silent", "Phone 7", "carries 2 bars", "no known uplink"))
+    assert text.index("forest") < text.index("not linked to here") < text.index("main")
+    assert text.count("not linked to here") == 1
 
 
 def test_a_device_that_knows_nothing_has_a_page():
