@@ -39,6 +39,7 @@ from mesh.entries.tap_validation import LogAuthor, abort_applies
 from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.views.membership.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps
 from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
 from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
@@ -167,9 +168,7 @@ def compute_postings(
     untrusted = {tx for tx in transactions if logs[tx.log].is_contested(tx.seq, tx.entry_id)}
     account = compute_account(transactions, {tx.entry_id for tx in aborted | untrusted})
     if rules >= RULES_CORROBORATION:
-        corroborated = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
-        untrusted |= set(account.counted) - set(corroborated.counted)
-        account = corroborated
+        account = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
     valid_claims = [
         claim
         for claim in claims
@@ -184,11 +183,8 @@ def compute_postings(
         lines[reimbursement.entry_id, Account.CARD_LIABILITY] = -reimbursement.amount_minor
     for tx in account.counted:
         _post(lines, tx, Account.CARD_LIABILITY)
-    # The void of an untrusted sale does not affect the wristband, but must still reduce the bar's takings.
-    untrusted |= {tx for tx in account.uncounted if tx.operation == Operation.VOID}
-    if in_suspense := untrusted - aborted:
-        for tx in _suspense_transactions(transactions, account.counted, in_suspense):
-            _post(lines, tx, Account.SUSPENSE)
+    for tx in suspense_transactions(account, aborted):
+        _post(lines, tx, Account.SUSPENSE)
     return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, consumed_record))
 
 
@@ -247,20 +243,6 @@ def _post(lines: PostingLines, tx: Transaction, holder: Account) -> None:
         return
     lines[tx.entry_id, holder] = -tx.delta_minor
     lines[tx.entry_id, CONTRA_ACCOUNT[tx.operation]] = tx.delta_minor
-
-
-def _suspense_transactions(
-    transactions: Iterable[Transaction], valid: Sequence[Transaction], untrusted: set[Transaction]
-) -> tuple[Transaction, ...]:
-    """Return the untrusted taps still to be posted, deduplicated by (device, tap id) and by record written."""
-    tap_ids = {(tx.author, tx.tap_id) for tx in valid}
-    writes = {(tx.consumed, tx.written) for tx in valid}
-    unposted = [
-        tx
-        for tx in transactions
-        if tx in untrusted and (tx.author, tx.tap_id) not in tap_ids and (tx.consumed, tx.written) not in writes
-    ]
-    return compute_account(unposted, posted=valid).counted
 
 
 def find_aborts(
