@@ -9,12 +9,14 @@ from pathlib import Path
 import trio
 
 from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
+from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.server import listen, require_settlement, serve
 from gateway.settlement.service import SettlementService, UploadSummary
 from gateway.settlement.shop import ShopApi, ShopListener, read_shop_secrets
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.lock import lock_directory
 
@@ -48,6 +50,7 @@ async def run_settlement(
                 ledger, identity.certificate, identity.signer, marks=fiscal_acks, on_upload=on_upload
             )
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(keep_checkpoint, directory, partial(service.read, VenueLedger.count_entries), report)
                 if shop_listeners:
                     nursery.start_soon(trio.serve_listeners, ShopApi(service, shop_secrets).connection, shop_listeners)
                 await nursery.start(partial(serve, service, identity, listeners, report=report))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from datetime import datetime
 from functools import cache, partial
@@ -17,6 +18,7 @@ from gateway.settlement import takings_report
 from gateway.settlement.app import run_settlement
 from gateway.settlement.audit import REBUILD_NEEDED, audit
 from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
+from gateway.settlement.contacts import read_contacts
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.report import ledger_report
 from gateway.settlement.service import UploadSummary
@@ -37,6 +39,7 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
+from mesh.views.night.provisional import Finality
 
 _DIRECTORY = click.option(
     "--dir",
@@ -132,8 +135,7 @@ def show(directory: Path, as_json: bool) -> None:
             if as_json:
                 echo(json.dumps(ledger_report(ledger)))
                 return
-            for line in format_ledger(ledger, SYSTEM_RUNTIME.unix_ms()):
-                echo(line)
+            echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), read_contacts(directory)))
 
 
 @settlement.command("takings")
@@ -160,18 +162,20 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
                     "the currency is unknown because no venue configuration has arrived: connect a gateway"
                 )
             freeze_loaded_objects()
+            finality = ledger.overview().finality
             report, currency = ledger.takings(_start_of_hour), config.currency
             echo_lines(takings_report.takings_lines(report, currency, _format_hour))
             echo_lines(takings_report.payment_lines(report, currency))
             echo_lines(takings_report.cashier_lines(report, currency, ledger.cashier_names()))
             echo_lines(takings_report.product_lines(report.products, currency))
+            echo_lines(finality.lines())
             if to_products is not None:
-                write_new_file(to_products, encode_csv(takings_report.product_rows(report.products, currency)))
+                _write_csv(to_products, takings_report.product_rows(report.products, currency), finality)
             if to_csv is not None:
-                write_new_file(to_csv, encode_csv(takings_report.takings_rows(report, currency, _format_hour)))
+                _write_csv(to_csv, takings_report.takings_rows(report, currency, _format_hour), finality)
             if to_wristbands is not None:
                 rows = takings_report.wristband_rows(ledger.wristband_balances(), currency)
-                write_new_file(to_wristbands, encode_csv(rows))
+                _write_csv(to_wristbands, rows, finality)
 
 
 @settlement.command("stock")
@@ -193,16 +197,19 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         ) as ledger:
             if not ledger.is_up_to_date:
                 raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
-            stocks, incomplete_bars = ledger.stock(), ledger.bars_behind()
+            stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.overview().finality
         if as_json:
-            echo(json.dumps(stock_report(stocks, incomplete_bars)))
+            echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
         else:
-            for line in stock_lines(stocks, incomplete_bars):
-                echo(line)
+            echo_lines((*stock_lines(stocks, incomplete_bars), *finality.lines()))
         if to_csv is not None:
-            write_new_file(to_csv, encode_csv(stock_rows(stocks)))
+            _write_csv(to_csv, stock_rows(stocks), finality)
         if to_sales is not None:
-            write_new_file(to_sales, encode_csv(withdrawal_rows(stocks)))
+            _write_csv(to_sales, withdrawal_rows(stocks), finality)
+
+
+def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality) -> None:
+    write_new_file(path, encode_csv(finality.mark_rows(table)))
 
 
 @cache

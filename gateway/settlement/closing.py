@@ -1,21 +1,22 @@
-"""Read-only queries for the end-of-night report: caps, open bars, reimbursements and reused vouchers."""
+"""Read-only queries for the end-of-night report: caps, losses, reimbursements and reused vouchers."""
 
 from __future__ import annotations
 
+from dataclasses import astuple
+
 from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.ledger import Account
 from gateway.settlement.logs import LedgerLogs
-from gateway.settlement.results import PostedReimbursement, ReusedVoucher, VoucherSale
+from gateway.settlement.results import PostedLoss, PostedReimbursement, ReusedVoucher, VoucherSale
 from gateway.settlement.rows import LedgerRows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.tap_body import decode_taps
 from mesh.entries.tap_validation import validate_taps
-from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
-from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
+from mesh.views.wristbands.losses import LossAccount, explain_losses
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
@@ -34,27 +35,20 @@ def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
     return cash.beyond(config.caps, config.limits.period)
 
 
-def open_bars(rows: LedgerRows, logs: LedgerLogs) -> list[OpenBar]:
-    """Return the selling devices that have not closed, and may therefore have unreplicated sales."""
-    devices, shutdowns, bars = DevicesView(logs.root), ShutdownsView(), OpenBarsView()
-    for log in logs.by_id.values():
-        roles = log.certificate.roles
-        devices.add(log.certificate)
-        shutdowns.open_log(log.log_id, log.genesis)
-        if roles & SELLING:
-            first_ms = decode_entry(log.genesis.entry).time_ms
-            for tip in (head.position for head in log.heads):
-                newest = dict(rows.entries(log.number, tip.seq, tip.seq))[tip.id]
-                bars.hear(log.log_id, log.genesis, first_ms, decode_entry(newest).time_ms)
-        if log.lane is Lane.CONTROL and (roles & SELLING or Role.MANAGER in roles):
-            for entry_id, data in rows.entries(log.number):
-                entry = decode_entry(data)
-                if entry.kind == Kind.END:
-                    shutdowns.fold(log.log_id, entry.seq, entry_id, log.certificate, entry.body)
-                elif entry.kind == Kind.DEVICE and Role.MANAGER in roles:
-                    devices.fold(entry.body)
-    ended = {shutdown.device.serial for shutdown in shutdowns.ended(logs.trust.counts)}
-    return bars.open_bars(devices.all(), ended | set(logs.trust.revocations.serials()))
+def list_losses(rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs) -> list[PostedLoss]:
+    """Return the items of the loss and suspense accounts with their reasons, largest first."""
+    names = {log.number: log.certificate.name for log in logs.by_id.values()}
+    losses = []
+    for wristband in {*rows.irregular_cards(), *(wristband for wristband, _ in rows.debtors())}:
+        transactions, postings = accounts.history(wristband)
+        in_suspense = [tx for tx in transactions if (tx.entry_id, Account.SUSPENSE) in postings.lines]
+        for loss in explain_losses(
+            postings.account, in_suspense, lambda log: logs.contexts[log].is_revoked, has_gaps=postings.has_holes
+        ):
+            if loss.account is not LossAccount.BORNE_BY_VENUE:  # `list_reimbursements` has more detail.
+                devices = tuple(sorted({names[log] for log in loss.logs}))
+                losses.append(PostedLoss(loss.account, loss.reason, loss.amount_minor, wristband, devices))
+    return sorted(losses, key=lambda loss: (-abs(loss.amount_minor), astuple(loss)))
 
 
 def list_reimbursements(accounts: WristbandAccounts, logs: LedgerLogs, limit: int) -> list[PostedReimbursement]:

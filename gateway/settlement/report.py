@@ -7,9 +7,12 @@ from typing import Final
 
 from gateway.settlement.drawers import drawer_fields
 from gateway.settlement.ledger import Account
+from gateway.settlement.overview import LedgerOverview
 from gateway.settlement.results import ImplicatedDevice, LedgerTotals, PostedConflict
 from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import DeviceCertificate
 from mesh.entries.rules import RULES_LATEST
+from mesh.views.wristbands.losses import REASON_TEXTS
 from mesh.views.wristbands.number import wristband_number
 
 LISTED_MAX: Final = 1000
@@ -33,6 +36,18 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         "up_to_date": ledger.is_up_to_date,
         **_takings_section(ledger),
         **_anomalies_section(ledger),
+        **_devices_section(ledger.overview()),
+    }
+
+
+def _devices_section(overview: LedgerOverview) -> dict[str, object]:
+    def describe(device: DeviceCertificate) -> dict[str, object]:
+        return {"device": device.name, "serial": str(device.serial), "heard_ms": overview.heard_ms.get(device.serial)}
+
+    return {
+        **overview.finality.fields(),
+        "open": [{**describe(bar.device), "runs_twice": bar.runs_twice} for bar in overview.unclosed_bars()],
+        "gateways": [describe(gateway) for gateway in overview.gateways],
     }
 
 
@@ -106,14 +121,17 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
             }
             for violation in ledger.beyond_caps()
         ],
-        "open": [
+        "losses": [
             {
-                "device": bar.device.name,
-                "serial": str(bar.device.serial),
-                "heard_ms": bar.heard_ms,
-                "runs_twice": bar.runs_twice,
+                "account": loss.account.value,
+                "reason": loss.reason.value,
+                "text": REASON_TEXTS[loss.reason],
+                "amount_minor": loss.amount_minor,
+                "card": loss.card.hex(),
+                "wristband": wristband_number(loss.card),
+                "devices": list(loss.devices),
             }
-            for bar in ledger.open_bars()
+            for loss in ledger.losses()[:LISTED_MAX]
         ],
         "missing": [asdict(taps) for taps in ledger.missing_taps(LISTED_MAX)],
         "borne": [

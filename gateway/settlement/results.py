@@ -9,6 +9,7 @@ from gateway.settlement.authorisation import CheckRow
 from gateway.settlement.ledger import Account
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
+from mesh.views.wristbands.losses import LossAccount, LossReason
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +167,17 @@ class DeviceSales:
 def amount_owed(sold_minor: int, refunded_minor: int, vouchers_minor: int) -> int:
     """Return the amount that the venue owes a trader, who has already collected cash and card payments."""
     return sold_minor - refunded_minor + vouchers_minor
+
+
+@dataclass(frozen=True, slots=True)
+class PostedLoss:
+    """An item of the loss or suspense account. `devices` signed the taps that caused it."""
+
+    account: LossAccount
+    reason: LossReason
+    amount_minor: int
+    card: bytes
+    devices: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

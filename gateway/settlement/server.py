@@ -13,7 +13,8 @@ from typing import Final
 import trio
 
 from gateway.settlement.admission import RequestAdmission
-from gateway.settlement.service import SettlementService, error_response, revoked_message
+from gateway.settlement.contacts import ContactLog
+from gateway.settlement.service import FORWARDING_ROLES, SettlementService, error_response, revoked_message
 from gateway.settlement.status import serve_status
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -22,6 +23,7 @@ from mesh.limits import HANDSHAKE_S_MAX, SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, 
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
+from mesh.shell.service.notice_text import unix_ms
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response, serve_connection
 
@@ -71,13 +73,16 @@ async def serve(
 ) -> None:
     """Serve until cancelled. `report` receives a message for each refused connection."""
     context = server_context(identity)
-    admission = RequestAdmission()
+    admission, contacts = RequestAdmission(), ContactLog(identity.directory, unix_ms)
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
     handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
     def disconnect(serials: frozenset[int]) -> None:
         for scope in [scope for serial in serials for scope in connected[serial]]:
             scope.cancel()
+
+    def count_connected() -> int:
+        return sum(map(bool, connected.values()))
 
     async def authenticate(stream: trio.SSLStream[trio.SocketStream]) -> DeviceCertificate:
         """Return the peer's certificate. A flood evicts the oldest handshakes, so descriptors cannot run out."""
@@ -96,7 +101,7 @@ async def serve(
                 if peer.serial in service.revoked:
                     report(revoked_message(peer))
                     scope.deadline = trio.current_time() + _CLOSE_S  # Long enough to send the 403 response.
-                await _serve_requests(service, admission, stream, peer)
+                await _serve_requests(service, admission, contacts, stream, peer)
             finally:
                 connected[peer.serial].remove(scope)
 
@@ -112,7 +117,8 @@ async def serve(
     service.on_revoked = disconnect
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.verify_signatures)
-        await nursery.start(serve_status, service, identity, lambda: sum(map(bool, connected.values())), report)
+        nursery.start_soon(contacts.keep_saved)
+        await nursery.start(serve_status, service, identity, contacts, count_connected, report)
         task_status.started()
         await trio.serve_listeners(handle_connection, listeners, handler_nursery=nursery)
 
@@ -128,10 +134,13 @@ def _raise_descriptor_limit() -> int:
 async def _serve_requests(
     service: SettlementService,
     admission: RequestAdmission,
+    contacts: ContactLog,
     stream: trio.SSLStream[trio.SocketStream],
     peer: DeviceCertificate,
 ) -> None:
     async def handle(request: Request) -> Response:
+        if peer.roles & FORWARDING_ROLES and peer.serial not in service.revoked:
+            contacts.record(peer.serial)
         try:
             async with admission.turn(peer.serial):
                 return await service.handle(request, peer)

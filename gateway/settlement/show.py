@@ -3,36 +3,43 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 from gateway.settlement.audit import REBUILD_NEEDED
 from gateway.settlement.drawers import drawer_lines
 from gateway.settlement.ledger import Account
+from gateway.settlement.overview import LedgerOverview
 from gateway.settlement.report import LISTED_MAX, suspect_device_warning
-from gateway.settlement.results import LedgerTotals, MissingTaps, PostedReimbursement, ReusedVoucher
+from gateway.settlement.results import LedgerTotals, MissingTaps, PostedLoss, PostedReimbursement, ReusedVoucher
 from gateway.settlement.takings import TakingsReport
 from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.views.config.document import VenueConfig
-from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.wristbands.caps import describe_cap_violation
+from mesh.views.wristbands.losses import REASON_TEXTS
 from mesh.views.wristbands.number import wristband_number
 
 _BALANCES_SHOWN: Final = 5
+_LOSSES_SHOWN: Final = 100
+_NO_CONTACTS: Final[Mapping[int, int]] = MappingProxyType({})
 
 
-def format_ledger(ledger: VenueLedger, now_ms: int) -> Iterator[str]:
-    """Yield the report's lines: totals and cash first, then warnings."""
+def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] = _NO_CONTACTS) -> Iterator[str]:
+    """Yield the report's lines: totals and cash first, then warnings. `contacts` is from `read_contacts`."""
+    overview = ledger.overview()
     if not ledger.is_up_to_date:
         yield f"Note: {REBUILD_NEEDED}. These figures are from the earlier version:"
     yield from _totals_lines(ledger.totals())
     config, takings = ledger.document(), ledger.takings()
+    yield from _loss_lines(ledger.losses(), _money_formatter(config))
     yield from _sales_lines(takings, config)
     yield from _cash_lines(takings, config)
     yield from _balance_lines(ledger, config)
-    yield from _open_bar_lines(ledger.open_bars(), now_ms)
+    yield from _device_lines(overview, now_ms, contacts)
     if config is not None:
         for violation in ledger.beyond_caps():
             yield describe_cap_violation(violation, config.currency)
@@ -57,6 +64,7 @@ def format_ledger(ledger: VenueLedger, now_ms: int) -> Iterator[str]:
         yield f"revoked: {revoked.author}, log {revoked.log_id.hex()}, {end}; the rest is in suspense"
     for entry in ledger.set_aside(100):
         yield f"set aside: {entry.author}, log {entry.log_id.hex()} seq {entry.seq}: {entry.reason}"
+    yield from overview.finality.lines()
 
 
 def _totals_lines(totals: LedgerTotals) -> Iterator[str]:
@@ -108,13 +116,35 @@ def _cash_lines(takings: TakingsReport, config: VenueConfig | None) -> Iterator[
         yield from lines
 
 
-def _open_bar_lines(bars: list[OpenBar], now_ms: int) -> Iterator[str]:
-    if bars:
-        yield "not closed; what these sold since they were last heard of may be on them only:"
-    for bar in bars:
-        heard = "never" if bar.heard_ms is None else f"{format_duration(max(0, now_ms - bar.heard_ms) / 1000)} ago"
-        yield f"  {bar.device.name}, last heard of: {heard}"
-    for bar in bars:
+def _loss_lines(losses: Sequence[PostedLoss], money: Callable[[int], str]) -> Iterator[str]:
+    for loss in losses[:_LOSSES_SHOWN]:
+        place = f" at {' and '.join(loss.devices)}" if loss.devices else ""
+        wristband = wristband_number(loss.card)
+        yield f"{loss.account} of {money(loss.amount_minor)}, wristband {wristband}{place}: {REASON_TEXTS[loss.reason]}"
+    if rest := losses[_LOSSES_SHOWN:]:
+        total = money(sum(loss.amount_minor for loss in rest))
+        yield f"{len(rest):,} smaller items of loss and suspense come to {total}; 'tapmesh night' lists them"
+
+
+def _device_lines(overview: LedgerOverview, now_ms: int, contacts: Mapping[int, int]) -> Iterator[str]:
+    """Yield the gateways and the bars that have not closed, with the silent ones apart from the running ones."""
+    liveness = overview.liveness(now_ms, contacts)
+    bars = [bar.device for bar in overview.unclosed_bars()]
+
+    def describe(device: DeviceCertificate) -> str:
+        heard_ms = liveness.of(device.serial).heard_ms
+        heard = "never" if heard_ms is None else f"{format_duration(max(0, now_ms - heard_ms) / 1000)} ago"
+        return f"  {device.name}, last heard of: {heard}"
+
+    for devices, is_active, heading in (
+        (overview.gateways, False, "silent gateways; what they have received since then is not in these figures:"),
+        (overview.gateways, True, "running gateways:"),
+        (bars, False, "not closed and silent; what these sold since they were last heard of may be on them only:"),
+        (bars, True, "not closed, but running:"),
+    ):
+        if lines := [describe(device) for device in devices if liveness.of(device.serial).is_active == is_active]:
+            yield from (heading, *lines)
+    for bar in overview.unstopped_bars():
         if bar.runs_twice:
             yield f"TWO MACHINES RUN AS {bar.device.name}: stop the copy, and keep both directories"
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
 
 import trio
 
 from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
+from gateway.settlement.contacts import ContactLog, read_contacts
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.report import ledger_counts
 from gateway.settlement.service import SettlementService
@@ -29,6 +30,7 @@ from mesh.shell.system.standard_output import output_alerts
 async def serve_status(
     service: SettlementService,
     identity: Identity,
+    contacts: ContactLog,
     connected: Callable[[], int],
     report: Callable[[str], None],
     *,
@@ -40,7 +42,7 @@ async def serve_status(
         ledger, alerts = await service.read(lambda store: _summarise(store, identity.certificate))
         return {
             **status_without_mesh(identity, unix_ms()),
-            "settlement": {"ledger": ledger, "devices_connected": connected()},
+            "settlement": {"ledger": ledger, "devices_connected": connected(), "contacts": _list(contacts.last_ms)},
             "warnings": alerts_json([*alerts, *output_alerts()]),
         }
 
@@ -63,7 +65,11 @@ def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertific
         ledger, alerts = _summarise(store, certificate)
     if state is LedgerFileState.WAL_MISSING:
         alerts.append(Alert("ledger", missing_wal_warning(path)))
-    return {"ledger": ledger, "devices_connected": None}, alerts
+    return {"ledger": ledger, "devices_connected": None, "contacts": _list(read_contacts(directory))}, alerts
+
+
+def _list(contacts: Mapping[int, int]) -> Json:
+    return [{"serial": str(serial), "unix_ms": time_ms} for serial, time_ms in sorted(contacts.items())]
 
 
 def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:

@@ -10,11 +10,13 @@ from typing import Final
 from gateway.settlement import closing, results
 from gateway.settlement.accounts import WristbandAccounts
 from gateway.settlement.drawers import register_drawers
+from gateway.settlement.holdings import LedgerHoldings
 from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.ledger import CONTRA_ACCOUNT, Account
 from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.missing_taps import find_missing_taps
 from gateway.settlement.online_checks import OnlineCheckTable
+from gateway.settlement.overview import LedgerOverview
 from gateway.settlement.posted_amounts import WristbandHistory
 from gateway.settlement.rebuild import current_rules_row, has_current_postings, has_current_stock, replay_entries
 from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow
@@ -36,6 +38,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.register.sales import product_names
+from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 
@@ -405,9 +408,25 @@ class VenueLedger:
         """Return the top-up and payout caps that devices exceeded."""
         return closing.exceeded_caps(self._rows, self._logs)
 
+    def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
+        """Return the logs as the input of the night report. `tables` may come from a checkpoint."""
+        return LedgerHoldings(self._rows, self._logs, tables)
+
+    def count_entries(self) -> int:
+        """Return the number of stored entries without reading the disk."""
+        return self._logs.count_entries()
+
+    def overview(self) -> LedgerOverview:
+        """Return whether the reports are final, and which devices they depend on."""
+        return LedgerOverview(self.holdings())
+
     def open_bars(self) -> list[OpenBar]:
-        """Return the selling devices that have not closed, longest silent first."""
-        return closing.open_bars(self._rows, self._logs)
+        """Return the selling devices that have not shut down, longest silent first."""
+        return self.overview().unstopped_bars()
+
+    def losses(self) -> list[results.PostedLoss]:
+        """Return the items of the loss and suspense accounts, largest first."""
+        return closing.list_losses(self._rows, self._accounts, self._logs)
 
     def borne_by_venue(self, limit: int) -> list[results.PostedReimbursement]:
         """Return up to `limit` reimbursements to owners of cloned wristbands."""

@@ -15,10 +15,13 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.currency import Currency
 from mesh.core.text import encode_csv
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
-from mesh.errors import LocalError, PeerError
+from mesh.errors import LocalError, PeerError, StorageError
+from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.status_text import truncate
 from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, ReportedDay, read_journals
+from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.night.provisional import Finality, find_finality, fold_first_sales
 from mesh.views.register import z_report
 from mesh.views.register.sales import (
     COLUMNS,
@@ -55,7 +58,8 @@ def report(
     """Show a register's takings per day, and the latest day by product, VAT rate and hour.
 
     A day runs from one drawer count to the next. Totals are computed from the signed sales and checked against the
-    Z report that the register signed at closing. Safe while the register is running.
+    Z report that the register signed at closing. The report is provisional until the night is complete. Safe while
+    the register is running.
 
     \b
     Examples:
@@ -69,16 +73,29 @@ def report(
         if to_csv is not None:
             require_absent(to_csv)
         logs = read_journals(path, name, _format_hour)
+        finality = _read_finality(path)
         for journal in logs.journals:
             if as_json:
-                _print_json(journal, logs)
+                _print_json(journal, logs, finality)
             else:
                 echo_lines(_register_lines(journal, logs, number))
+        if number is None and not as_json:  # A signed Z report is final, and is checked against its entries.
+            echo_lines(finality.lines())
         if to_csv is not None:
-            write_new_file(to_csv, encode_csv(_csv_rows(logs)))
+            write_new_file(to_csv, encode_csv(finality.mark_rows(_csv_rows(logs))))
             if not as_json:
                 echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)
+
+
+def _read_finality(directory: Path) -> Finality:
+    root, certificate = read_device_certificates(directory)
+    try:
+        with open_stored_state(directory, certificate, root) as state:
+            fold_first_sales(state, state.batches)
+            return find_finality(state)
+    except (StorageError, PeerError):  # The readable part of a damaged store is still reported.
+        return Finality(is_provisional=True, awaited=())
 
 
 def _raise_if_inconsistent(logs: RegisterJournals) -> None:
@@ -222,12 +239,12 @@ def _format_hour(time_ms: int) -> str:
 # -- JSON and CSV output -----------------------------------------------------------------------------------------------
 
 
-def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
+def _print_json(journal: RegisterJournal, logs: RegisterJournals, finality: Finality) -> None:
     for daily in journal.days:
         fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
         fields |= {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
-        print_json({**fields, **integrity})
+        print_json({**fields, **integrity, **finality.fields()})
 
 
 def _csv_rows(logs: RegisterJournals) -> Iterator[Sequence[str | int]]:

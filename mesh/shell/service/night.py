@@ -5,9 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final
 
+from mesh.core.kinds import Role
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.stored_state import open_stored_state
@@ -22,9 +24,14 @@ _STATUS_TIMEOUT_S: Final = 5.0
 def open_holdings(directory: Path) -> Iterator[Holdings]:
     """Read a device's logs without changing them. The device may be running."""
     root, certificate = read_device_certificates(directory)
-    with open_stored_state(directory, certificate, root) as state:
-        state.fold_money()
-        yield state
+    if Role.SETTLEMENT in certificate.roles:
+        (point,) = entry_points(group="tapmesh.holdings", name="settlement")  # `mesh` does not import `gateway`.
+        with point.load()(directory, certificate, root) as holdings:
+            yield holdings
+    else:
+        with open_stored_state(directory, certificate, root) as state:
+            state.fold_money()
+            yield state
 
 
 def live_status(directory: Path) -> dict[str, Any] | None:

@@ -20,6 +20,7 @@ import mesh
 from mesh.errors import StorageError
 from mesh.shell.storage.store_file import Layout, StoreFile
 from mesh.version import VERSION
+from mesh.views.tables import Tables
 
 CHECKPOINT_FILE: Final = "checkpoint.db"
 
@@ -198,6 +199,13 @@ class CheckpointFile:
         for table, key in self._deleted:
             del self._rows[table][key]
         self._unpublished, self._deleted = {}, []
+
+    def save_now(self, tables: Tables) -> None:
+        """Save the changes of `tables` in the calling thread, and release them from memory."""
+        for _ in self.save(tables.begin_save()):
+            pass
+        self.publish()
+        tables.end_save(self)
 
     def discard(self) -> None:
         """Become empty. Unless read-only, also delete the file."""

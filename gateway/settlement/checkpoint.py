@@ -1,0 +1,134 @@
+"""``settlement-views.db``: a checkpoint of the night report's views, so that a query folds only the newest entries.
+
+It is a cache, and can always be deleted. A running service refreshes it in a child process, which reads a snapshot of
+the ledger and so delays no upload. A query refreshes it if it is far behind, as after an upgrade.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final, NoReturn
+
+import trio
+
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.holdings import LedgerHoldings
+from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.errors import StorageError, TapmeshError
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.views.night.holdings import Holdings
+from mesh.views.tables import Tables
+
+VIEWS_FILE: Final = "settlement-views.db"
+SERVICE_LAG_ENTRIES: Final = 4_000
+QUERY_LAG_ENTRIES: Final = 20_000
+"""The numbers of new entries at which the service, or else a query, refreshes the checkpoint."""
+_LOCK_FILE: Final = "settlement-views.lock"
+_UNSAVED_ENTRIES_MAX: Final = 250_000
+_POLL_S: Final = 30.0
+_LOWEST_PRIORITY: Final = 19
+
+
+class _ServiceHoldings:
+    """A ledger's logs, with the certificate that the ledger itself does not know."""
+
+    def __init__(self, certificate: DeviceCertificate, logs: LedgerHoldings) -> None:
+        self.certificate = certificate
+        self.views, self.geneses, self.last_ms = logs.views, logs.geneses, logs.last_ms
+        self.held_seq, self.settled_seq, self.batches = logs.held_seq, logs.settled_seq, logs.batches
+
+
+@contextmanager
+def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[Holdings]:
+    """Read a snapshot of the ledger, which is not changed. The service may be running."""
+    for may_refresh in (True, False):
+        file = CheckpointFile(directory / VIEWS_FILE, read_only=True)
+        with closing(file), _continue_from(file, directory, root) as (holdings, unfolded):
+            if unfolded <= QUERY_LAG_ENTRIES or not may_refresh:
+                holdings.fold_all()
+                yield _ServiceHoldings(certificate, holdings)
+                return
+        with suppress(StorageError, OSError):  # Without the cache, the query is only slower.
+            refresh_checkpoint(directory, root)
+
+
+def refresh_checkpoint(directory: Path, root: VenueRoot) -> None:
+    """Fold the new entries into the checkpoint, unless another process is doing so or another user owns it."""
+    if directory.stat().st_uid != os.geteuid():
+        return
+    with (directory / _LOCK_FILE).open("ab") as lock, closing(CheckpointFile(directory / VIEWS_FILE)) as file:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return
+        with _continue_from(file, directory, root) as (holdings, _):
+            unsaved = 0
+
+            def limit_memory(entries: int) -> None:
+                nonlocal unsaved
+                if (unsaved := unsaved + entries) >= _UNSAVED_ENTRIES_MAX:
+                    file.save_now(holdings.views.tables)
+                    unsaved = 0
+
+            holdings.fold_all(limit_memory)
+            file.save_now(holdings.views.tables)
+
+
+@contextmanager
+def _continue_from(file: CheckpointFile, directory: Path, root: VenueRoot) -> Iterator[tuple[LedgerHoldings, int]]:
+    """Yield the ledger's logs with the views of `file` if it is usable, and the number of entries left to fold."""
+    try:
+        file.open()  # Before the ledger, whose snapshot must not be older.
+    except CheckpointUnusable:
+        file.discard()
+    with closing(SqliteLedger(directory / DATABASE_FILE, root, read_only=True)) as ledger:
+        holdings = ledger.holdings(Tables(file))
+        if (unfolded := holdings.count_unfolded()) is None:
+            file.discard()
+            holdings, unfolded = ledger.holdings(Tables(file)), ledger.count_entries()
+        yield holdings, unfolded
+
+
+async def keep_checkpoint(
+    directory: Path, count_entries: Callable[[], Awaitable[int]], report: Callable[[str], None]
+) -> NoReturn:
+    """Refresh the checkpoint as the ledger grows, until cancelled. `report` receives the reason for a failure."""
+    covered = 0
+    while True:
+        if (entries := await count_entries()) - covered >= SERVICE_LAG_ENTRIES:
+            covered = entries
+            if failure := await _refresh_in_child(directory):
+                report(f"{VIEWS_FILE} was not updated ({failure}). No sale is affected, but 'tapmesh night' is slower")
+        await trio.sleep(_POLL_S)
+
+
+async def _refresh_in_child(directory: Path) -> str | None:
+    command = [sys.executable, "-P", "-m", __name__, str(directory)]
+    try:
+        # Its own session keeps Ctrl-C from it. Cancellation terminates it, which a checkpoint survives.
+        child = await trio.run_process(command, capture_stderr=True, check=False, start_new_session=True)
+    except OSError as error:
+        return str(error)
+    last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return (last_line or f"exit code {child.returncode}") if child.returncode else None
+
+
+def _main(directory: Path) -> None:
+    os.nice(_LOWEST_PRIORITY)
+    freeze_loaded_objects()
+    try:
+        refresh_checkpoint(directory, read_device_certificates(directory)[0])
+    except (TapmeshError, OSError) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    _main(Path(sys.argv[1]))

@@ -1,0 +1,133 @@
+"""A ledger's logs as the input of the night report (:mod:`mesh.views.night.holdings`). No I/O.
+
+The entries are folded into the same views as on a device, so that both use one definition of a complete night.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import cached_property
+from typing import Final
+
+from gateway.settlement.logs import LedgerLog, LedgerLogs
+from gateway.settlement.rows import LedgerRows
+from mesh.core.chain import EntryBatch, validate_batch
+from mesh.core.entry import NO_PREV, decode_entry
+from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.device.coverage import Coverage
+from mesh.entries.fields import KIND
+from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.views.device_views import REPLAYED_KINDS, DeviceViews
+from mesh.views.night.provisional import fold_first_sales
+from mesh.views.tables import Table, Tables
+
+_RECENT_TELEMETRY_ENTRIES: Final = 8
+"""Enough to include a log's newest heartbeat among its latency reports."""
+
+
+class LedgerHoldings:
+    """Valid until the ledger changes. Call either :meth:`fold_closes` or :meth:`fold_all` before reading `views`."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, tables: Tables | None = None) -> None:
+        self._rows, self._logs = rows, logs
+        self.geneses = {log_id: log.genesis for log_id, log in logs.by_id.items()}
+        self.views = DeviceViews(logs.root, tables=tables)
+        self._folded: Table[list[tuple[int, bytes]]] = self.views.tables.open("folded ledger heads")
+        """The (seq, id) of each log's heads, as far as the views have them."""
+
+    @cached_property
+    def last_ms(self) -> dict[bytes, int]:
+        return {log_id: max(self._head_times_ms(log)) for log_id, log in self._logs.by_id.items()}
+
+    def _head_times_ms(self, log: LedgerLog) -> Iterator[int]:
+        for tip in (head.position for head in log.heads):
+            yield decode_entry(dict(self._rows.entries(log.number, tip.seq, tip.seq))[tip.id]).time_ms
+
+    def held_seq(self, log_id: bytes) -> int:
+        log = self._logs.by_id.get(log_id)
+        return -1 if log is None else log.highest_head().head_seq
+
+    def settled_seq(self, log_id: bytes) -> int:
+        return self.held_seq(log_id)
+
+    def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+        """Yield each stored entry in a range of seqs once."""
+        log, seen = self._logs.by_id[log_id], set[bytes]()
+        for tip in sorted(head.position for head in log.heads):
+            end = min(last_seq, tip.seq) + 1
+            for start in range(first_seq, end, BATCH_ENTRIES_MAX):
+                page = self._logs.chain(log, tip, start, entries_max=min(BATCH_ENTRIES_MAX, end - start))
+                if entries := [data for entry_id, data in page if entry_id not in seen]:
+                    yield validate_batch(log_id, entries)
+                if log.is_forked:
+                    seen.update(entry_id for entry_id, _ in page)
+
+    def fold_closes(self) -> None:
+        """Fold just enough to decide which nights are complete, and when each device was last heard from."""
+        views = self.views
+        for log_id, log in self._logs.by_id.items():
+            views.open_log(log_id, log.genesis)
+            if log.certificate.roles & SELLING:
+                views.open_bars.hear(log_id, log.genesis, log.genesis.time_ms, self.last_ms[log_id])
+            if log.lane is Lane.TELEMETRY:
+                last_seq = self.held_seq(log_id)
+                for batch in self.batches(log_id, max(1, last_seq - _RECENT_TELEMETRY_ENTRIES + 1), last_seq):
+                    views.heartbeats.fold(batch)
+        for log in self._logs.revoked_logs():
+            for head in log.heads:
+                ids = [entry_id for entry_id, _ in self._logs.chain(log, head.position, 0)]
+                views.trust.hold(log.log_id, 0, NO_PREV, ids)
+        for log in filter(_may_affect_nights, self._logs.by_id.values()):
+            for batch in self.batches(log.log_id, 1, self.held_seq(log.log_id)):
+                for index, fields in enumerate(batch.fields):
+                    if fields[KIND] in REPLAYED_KINDS:
+                        views.fold_control(batch.front(index + 1).tail(index), log.genesis)
+        fold_first_sales(self, self.batches)
+        self._copy_trust()
+
+    def count_unfolded(self) -> int | None:
+        """Return about how many entries the tables lack. None if they have one that the ledger lost in a restore."""
+        unfolded = self._logs.count_entries()
+        for log_id, heads in self._folded.items():
+            log = self._logs.by_id.get(log_id)
+            if log is None or not all(tip in self._rows.ids(log.number, seq, seq) for seq, tip in heads):
+                return None
+            unfolded -= heads[-1][0] + 1
+        return unfolded
+
+    def fold_all(self, after_log: Callable[[int], None] = lambda entries: None) -> None:
+        """Fold the entries that the tables lack. `after_log` gets the number for each log, and may save the tables."""
+        views, coverage = self.views, Coverage(self.views.tables)
+        for log_id in self._folded:
+            views.open_log(log_id, self.geneses[log_id])
+        for log_id, entry in coverage.retained():
+            views.fold_control(validate_batch(log_id, [entry]), self.geneses[log_id])
+        for log_id, log in self._logs.by_id.items():
+            heads = sorted((head.position.seq, head.position.id) for head in log.heads)
+            folded = [(seq, tip) for seq, tip in self._folded.get(log_id) or ()]
+            if heads != folded:
+                # Folding is idempotent, so a forked log can be read again from its genesis.
+                first_seq = folded[0][0] + 1 if folded and not log.is_forked else 0
+                for batch in self.batches(log_id, first_seq, heads[-1][0]):
+                    views.fold(batch, log.genesis, None)
+                    coverage.add(batch, log.genesis)
+                self._folded[log_id] = heads
+                after_log(heads[-1][0] + 1 - first_seq)
+        self._copy_trust()
+
+    def _copy_trust(self) -> None:
+        trust = self._logs.trust
+        for serial in trust.revocations.serials():
+            for statement in trust.revocations.holding(serial):
+                self.views.cards.revoke(statement)
+        for log_id, genesis in self.geneses.items():
+            if (from_seq := trust.contested_from(log_id)) is not None:
+                self.views.contest(log_id, genesis, from_seq)
+
+
+def _may_affect_nights(log: LedgerLog) -> bool:
+    """Exclude the large logs of acknowledgements. The gateways of early releases kept those in their control log."""
+    is_current = has_flag(log.genesis, LogFlag.READS_ACK_BATCHES)
+    has_role = bool(log.certificate.roles & {*SELLING, Role.MANAGER})
+    return log.lane is Lane.CONTROL and not is_acknowledgement_log(log.genesis) and (is_current or has_role)
