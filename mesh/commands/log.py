@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import click
-from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time
 from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo, exit_on_error
+from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.definition import DisplayValue
 from mesh.entries.table import entry_fields, kind_name
@@ -106,7 +103,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
     """
     with exit_on_error():
         root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        with _progress_bar("verifying", enabled=not as_json) as on_progress:
+        with progress_bar("verifying", enabled=not as_json) as on_progress:
             report = verify_store(path, root, on_progress)
         findings = report.findings if show_all or as_json else report.findings[:1]
         for finding in findings:
@@ -217,19 +214,6 @@ class InvalidEntriesFound(PeerError):
 
 class CorruptFileFound(StorageError):
     """A database file is damaged or was altered after its entries were accepted."""
-
-
-@contextmanager
-def _progress_bar(label: str, *, enabled: bool) -> Iterator[Callable[[int, int | None], None]]:
-    """Yield an `update(done, total)` callback that draws a progress bar if standard error is a terminal."""
-    console = Console(stderr=True)
-    if not enabled or not console.is_terminal:
-        yield lambda done, total: None
-        return
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=console, transient=True) as bar:
-        task = bar.add_task(label, total=None)
-        yield lambda done, total: bar.update(task, completed=done, total=total)
 
 
 def _finding_line(finding: StoreFinding) -> str:

@@ -12,6 +12,7 @@ import click
 import trio
 
 from mesh.commands.inspection import print_json, resolve_device_directory
+from mesh.commands.night_archive import close, verify
 from mesh.commands.night_text import night_lines
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -33,7 +34,7 @@ class _NightGroup(click.Group):
         return super().parse_args(ctx, args if is_explicit or ctx.resilient_parsing else [show.name or "", *args])
 
 
-@click.group(cls=_NightGroup)
+@click.group(cls=_NightGroup, commands=[close, verify])
 def night() -> None:
     """Show whether everything is in, and close the night.
 
@@ -44,6 +45,7 @@ def night() -> None:
       tapmesh night --dir ./gateway
       tapmesh night --dir ./gateway --json
       tapmesh night write-off "Bar B" --venue ./event --reason "fell into the lake"
+      tapmesh night close --dir ./gateway --out friday.zip
     """
 
 

@@ -1,0 +1,1 @@
+"""The signed archive of a night (docs/spec/archive.md)."""

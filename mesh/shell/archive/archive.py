@@ -1,0 +1,212 @@
+"""Write and verify the archive of a night. Both compute its report from the entries in the file, with the same code."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+from zipfile import ZipFile
+
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.kinds import Role
+from mesh.errors import LocalError, PeerError, StorageError
+from mesh.shell.archive.container import BadArchive, create_signed_zip, open_signed_zip
+from mesh.shell.archive.holdings import ArchiveHoldings
+from mesh.shell.archive.logs import archived_log_ids, log_member, write_log
+from mesh.shell.archive.manifest import Manifest, decode_manifest, encode_manifest
+from mesh.shell.identity.keys import Identity
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
+from mesh.views.night.assemble import NoSuchNight, night_report
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.report import NightReport, Severity
+from mesh.views.tables import Tables
+
+SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
+MANIFEST: Final = "manifest.json"
+REPORT: Final = "report.json"
+REPORT_TEXT: Final = "report.txt"
+MISSING: Final = "missing.txt"
+JSON_BYTES_MAX: Final = 32 * 2**20
+_ENTRIES_IN_MEMORY_MAX: Final = 250_000
+
+_COMPARED_KEYS: Final = {
+    "devices": ("serial", "is_complete", "missing_entries", "unsettled_entries", "money"),
+    "drawers": ("serial", "z", "expected_minor", "counted_minor", "difference_minor"),
+    "losses": ("account", "reason", "amount_minor", "wristband"),
+    "cases": ("id", "at_risk_minor", "resolution"),
+}
+"""The facts in the report's lists. Its sentences may change with the version and the time zone."""
+_COMPARED_VALUES: Final = ("night", "is_complete", "earlier_nights", "currency", "exponent", "money")
+
+Progress: TypeAlias = Callable[[int, int], None]
+"""Receives the number of logs that have been verified, and their total."""
+
+
+class NotArchived(LocalError):
+    """The night or the device does not qualify. No file was written."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedArchive:
+    signer: DeviceCertificate
+    report: NightReport
+    """Computed from the archived entries."""
+    logs: int
+    entries: int
+    withheld: int
+    untrusted: tuple[str, ...]
+    """The devices with a log that is untrusted after a fork or a bad signature."""
+
+
+def require_archivable(holdings: Holdings, report: NightReport, *, allow_incomplete: bool) -> None:
+    """Raise :class:`NotArchived` unless the holder may archive this night."""
+    if problem := _signer_problem(holdings):
+        raise NotArchived(f"{problem}. Nothing was written: close the night on another device")
+    if not (report.is_complete or allow_incomplete):
+        raise NotArchived(
+            f"night {report.night} is not complete, so nothing was written. {' '.join(missing_lines(report))} To "
+            "archive it as it is, add --incomplete"
+        )
+
+
+def _signer_problem(holdings: Holdings) -> str | None:
+    signer = holdings.certificate
+    if not signer.roles & SIGNING_ROLES:
+        return f"{signer.name!r} may not sign an archive: it is no gateway, manager or settlement service"
+    if signer.serial in holdings.views.trust.revocations:
+        return f"{signer.name!r} may not sign an archive: the venue has revoked it"
+    return None
+
+
+def missing_lines(report: NightReport) -> Iterator[str]:
+    """Yield a sentence for each thing that the night is waiting for."""
+    blocking = [problem for problem in report.problems if problem.severity is Severity.BLOCKING]
+    yield from (problem.text for problem in blocking)
+    explained = {problem.subject for problem in blocking}
+    for device in report.devices:
+        if not device.is_complete and device.name not in explained:
+            yield f"{device.name} has not closed."
+
+
+def write_archive(
+    path: Path,
+    identity: Identity,
+    holdings: Holdings,
+    report: NightReport,
+    format_report: Callable[[NightReport], Iterable[str]],
+    *,
+    allow_incomplete: bool,
+    on_progress: Progress = lambda done, total: None,
+) -> CheckedArchive:
+    """Create the archive of the night that `report` describes, durably and atomically, with all stored entries."""
+    require_archivable(holdings, report, allow_incomplete=allow_incomplete)
+    if (config := holdings.views.venue.document()) is None:
+        raise NotArchived("this device has no venue configuration, so nothing was written: sync it first")
+    with create_signed_zip(path, identity.certificate, identity.signer.sign) as archive:
+        try:
+            withheld = [entry for log_id in sorted(holdings.geneses) for entry in write_log(archive, holdings, log_id)]
+            encoded = encode_manifest(Manifest(report.night, report.unix_ms, config, tuple(withheld)))
+            archive.writestr(MANIFEST, encoded)
+            with _replay(archive, identity.root, identity.certificate, on_progress) as (archived, checked):
+                require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
+                if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
+                    raise BadArchive("a log could not be read to its end")
+        except PeerError as error:
+            raise StorageError(
+                f"the entries in {identity.directory} cannot be archived: {error}. Nothing was written. Try again; if "
+                "that fails too, close the night on another device"
+            ) from error
+        archive.writestr(REPORT, json.dumps(asdict(checked.report), ensure_ascii=False, indent=1) + "\n")
+        archive.writestr(REPORT_TEXT, _join(format_report(checked.report)))
+        if not checked.report.is_complete:
+            archive.writestr(MISSING, _join(missing_lines(checked.report)))
+    return checked
+
+
+def verify_archive(path: Path, root: VenueRoot, on_progress: Progress = lambda done, total: None) -> CheckedArchive:
+    """Check an archive against the venue's root certificate, or raise :class:`BadArchive`."""
+    try:
+        with open_signed_zip(path, root) as (archive, signer):
+            stated = _read_json(archive, REPORT)
+            with _replay(archive, root, signer, on_progress) as (holdings, checked):
+                if problem := _signer_problem(holdings):
+                    raise BadArchive(problem)
+            _compare_reports(stated, json.loads(json.dumps(asdict(checked.report))))
+            _check_names(archive, is_complete=checked.report.is_complete)
+            return checked
+    except BadArchive as error:
+        raise BadArchive(f"{path} is not a valid archive: {error}") from error
+
+
+@contextmanager
+def _replay(
+    archive: ZipFile, root: VenueRoot, signer: DeviceCertificate, on_progress: Progress
+) -> Iterator[tuple[ArchiveHoldings, CheckedArchive]]:
+    """Verify the logs and compute the report. The views of a large event overflow into a temporary checkpoint."""
+    manifest, tables, total = decode_manifest(_read_json(archive, MANIFEST)), Tables(), len(archived_log_ids(archive))
+    holdings, saved_entries = ArchiveHoldings(archive, root, signer, manifest, tables), 0
+    with tempfile.TemporaryDirectory() as scratch, closing(CheckpointFile(Path(scratch, CHECKPOINT_FILE))) as overflow:
+
+        def after_log() -> None:
+            nonlocal saved_entries
+            on_progress(len(holdings.geneses), total)
+            if holdings.entries - saved_entries >= _ENTRIES_IN_MEMORY_MAX:
+                overflow.save_now(tables)
+                saved_entries = holdings.entries
+
+        holdings.load(after_log)
+        try:
+            report = night_report(holdings, manifest.unix_ms, None, manifest.night)
+        except NoSuchNight as error:
+            raise BadArchive(f"its entries do not reach night {manifest.night}") from error
+        untrusted = tuple(sorted({holdings.geneses[log_id].certificate.name for log_id in holdings.untrusted_from}))
+        yield holdings, CheckedArchive(signer, report, total, holdings.entries, len(manifest.withheld), untrusted)
+
+
+def _read_json(archive: ZipFile, name: str) -> dict[str, Any]:
+    if name not in archive.namelist():
+        raise BadArchive(f"it has no {name}")
+    with archive.open(name) as member:
+        data = member.read(JSON_BYTES_MAX + 1)
+    if len(data) > JSON_BYTES_MAX:
+        raise BadArchive(f"its {name} is larger than {JSON_BYTES_MAX >> 20} MiB")
+    try:
+        document = json.loads(data)
+    except (ValueError, RecursionError):
+        document = None
+    if not isinstance(document, dict):
+        raise BadArchive(f"its {name} is not a JSON object")
+    return document
+
+
+def _compare_reports(stated: dict[str, Any], computed: dict[str, Any]) -> None:
+    different = [key for key in _COMPARED_VALUES if stated.get(key) != computed[key]]
+    different += [
+        key for key, facts in _COMPARED_KEYS.items() if _select(stated.get(key), facts) != _select(computed[key], facts)
+    ]
+    if different:
+        raise BadArchive(
+            f"its report differs from its entries in: {', '.join(different)}. By the entries: {computed['verdict']}"
+        )
+
+
+def _select(rows: object, keys: Iterable[str]) -> list[str] | None:
+    """Return the given keys of each row, in an order that does not depend on the order of the rows."""
+    if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
+        return None
+    return sorted(json.dumps([row.get(key) for key in keys], sort_keys=True) for row in rows)
+
+
+def _check_names(archive: ZipFile, *, is_complete: bool) -> None:
+    expected = {MANIFEST, REPORT, REPORT_TEXT, *map(log_member, archived_log_ids(archive))}
+    if difference := set(archive.namelist()) ^ (expected if is_complete else expected | {MISSING}):
+        name = min(difference)
+        raise BadArchive(f"it {'should not contain' if name in archive.namelist() else 'has no'} {name[:80]!r}")
+
+
+def _join(lines: Iterable[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)

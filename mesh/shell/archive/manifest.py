@@ -1,0 +1,121 @@
+"""``manifest.json``: the facts that a verifier cannot take from the entries, because it lacks those with secrets."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass, fields
+from typing import Any, TypeVar
+
+from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
+from mesh.shell.archive.container import BadArchive
+from mesh.views.config.document import VenueConfig
+
+_Value = TypeVar("_Value")
+
+
+@dataclass(frozen=True, slots=True)
+class WithheldEntry:
+    """The place in its log of an entry that contains a secret."""
+
+    log_id: bytes
+    seq: int
+    id: bytes
+    prev: bytes
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    night: int
+    unix_ms: int
+    """When the archive was written, by its signer's clock."""
+    config: VenueConfig
+    """Only the settings that affect the report are encoded; never the keys."""
+    withheld: tuple[WithheldEntry, ...]
+
+
+def encode_manifest(manifest: Manifest) -> bytes:
+    config = manifest.config
+    document = {
+        "night": manifest.night,
+        "unix_ms": manifest.unix_ms,
+        "settings": {
+            "name": config.name,
+            "currency": config.currency.code,
+            "exponent": config.currency.exponent,
+            "zones": config.zones,
+            "rules": config.rules,
+            "per_tap_cap_minor": config.per_tap_cap_minor,
+            "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
+        },
+        "withheld": [asdict(entry) for entry in manifest.withheld],
+    }
+    return json.dumps(document, indent=1, default=bytes.hex).encode() + b"\n"
+
+
+def decode_manifest(document: object) -> Manifest:
+    """Validate the parsed JSON, or raise :class:`BadArchive`. Unknown keys are ignored."""
+    withheld = (
+        WithheldEntry(
+            _hex(one, "log_id", LOG_ID_BYTES),
+            _number(one, "seq", 1, ENTRY_SEQ_MAX),
+            _hex(one, "id", ID_BYTES),
+            _hex(one, "prev", ID_BYTES),
+            _number(one, "time_ms"),
+        )
+        for one in _field(document, "withheld", list)
+    )
+    config = _decode_settings(_field(document, "settings", dict))
+    return Manifest(_number(document, "night", 1), _number(document, "unix_ms"), config, tuple(withheld))
+
+
+def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
+    limits = _field(settings, "limits", dict)
+    stated = {limit.name: _number(limits, limit.name) for limit in fields(ConfiguredLimits) if limit.name in limits}
+    return VenueConfig(
+        name=_name(settings.get("name"), "name"),
+        currency=Currency(
+            _name(settings.get("currency"), "currency"), _number(settings, "exponent", 0, CURRENCY_EXPONENT_MAX)
+        ),
+        zones=tuple(_name(zone, "zones") for zone in _field(settings, "zones", list)),
+        per_tap_cap_minor=_number(settings, "per_tap_cap_minor"),
+        event=b"",
+        card_id_key=b"",
+        digest=b"",
+        stated=ConfiguredLimits(**stated),
+        rules=_number(settings, "rules"),
+    )
+
+
+def _field(document: object, key: str, kind: type[_Value]) -> _Value:
+    value = document.get(key) if isinstance(document, dict) else None
+    if not isinstance(value, kind):
+        raise _invalid(key)
+    return value
+
+
+def _number(document: object, key: str, minimum: int = 0, maximum: int = TIME_MS_MAX) -> int:
+    value = _field(document, key, int)
+    if not minimum <= value <= maximum:
+        raise _invalid(key)
+    return value
+
+
+def _hex(document: object, key: str, size_bytes: int) -> bytes:
+    text = _field(document, key, str)
+    if len(text) != 2 * size_bytes or text.strip("0123456789abcdef"):
+        raise _invalid(key)
+    return bytes.fromhex(text)
+
+
+def _name(value: object, key: str) -> str:
+    if not isinstance(value, str) or len(value) > VENUE_NAME_CHARS_MAX or not value.isprintable():
+        raise _invalid(key)
+    return value
+
+
+def _invalid(key: str) -> BadArchive:
+    return BadArchive(f"its manifest has no valid {key!r}")
