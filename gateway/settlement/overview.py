@@ -37,7 +37,7 @@ class LedgerOverview:
 
     def liveness(self, now_ms: int, contacts: Mapping[int, int]) -> Liveness:
         """Decide which devices are running. `contacts` has the time of each device's last request, by serial."""
-        return Liveness(self._views, _NO_DEVICE, now_ms, None, [*self.heard_ms.items(), *contacts.items()])
+        return Liveness(self._views, _NO_DEVICE, now_ms, None, self.heard_ms.items(), contacts.items())
 
     def unclosed_bars(self) -> list[OpenBar]:
         """Return the selling devices whose close a night is waiting for."""
