@@ -15,14 +15,14 @@ from tests.programs import Program
 from tests.system.commands import NODE
 from tests.system.foreign import PROGRAMS, avahi
 from tests.system.lan import Host, Lan
-from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_stored
+from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, status, stop, until_stored
 
 TXT_BYTES_MAX = 200
 """The recommended maximum size of a TXT record (RFC 6763, section 6.2)."""
 
 
 def run(host: Host, device: Enrolled, zone: str = "north") -> Program:
-    return host.program(NODE, "run", "--dir", device.directory, "--zone", zone, "--json", "--until-eof")
+    return host.program(NODE, "run", "--dir", device.directory, "--zone", zone, "--json", "--until-eof", NO_HEARTBEATS)
 
 
 @pytest.mark.full

@@ -32,7 +32,7 @@ from tests.system.bars import (
 )
 from tests.system.commands import NODE
 from tests.system.lan import Host, Lan
-from tests.system.processes import Enrolled, aborts, own_venue, until_stored
+from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, until_stored
 
 
 @pytest.mark.proves("M1", "M3", "M4")
@@ -107,7 +107,7 @@ def test_node_that_hears_no_multicast_is_dialled_by_those_who_hear_it(
     for host, device in zip(hosts, (deaf, hearing), strict=True):
         device.append(*aborts(3))
         options = ("--dir", device.directory, "--zone", "north", "--json", "--until-eof")
-        running.append(programs.enter_context(host.program(NODE, "run", *options)))
+        running.append(programs.enter_context(host.program(NODE, "run", *options, NO_HEARTBEATS)))
     assert len({until_stored(program, 8)["digest"] for program in running}) == 1
 
 
@@ -149,7 +149,9 @@ def test_device_whose_network_card_was_plugged_in_again_is_found_by_others(
 
 
 def _node(host: Host, device: Enrolled, *options: str) -> Program:
-    return host.program(NODE, "run", "--dir", device.directory, "--zone", "north", "--json", "--until-eof", *options)
+    return host.program(
+        NODE, "run", "--dir", device.directory, "--zone", "north", "--json", "--until-eof", NO_HEARTBEATS, *options
+    )
 
 
 @pytest.mark.soak

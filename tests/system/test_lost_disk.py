@@ -16,7 +16,7 @@ from tests.office import write_office
 from tests.programs import Line, Program, run, run_ok, unwrap
 from tests.system.commands import DEVICE, LOG, NODE, VENUE
 from tests.system.deployment import enrol
-from tests.system.processes import LOOPBACK, Enrolled, own_venue, stop, until_stored
+from tests.system.processes import REPLICA_OPTIONS, Enrolled, own_venue, stop, until_stored
 
 SHOWN_ALONE, SHOWN_TWICE = 800, (100, 200)
 
@@ -97,7 +97,7 @@ def test_replicated_logs_are_recovered_and_lost_sales_are_reported(
         return run_ok(DEVICE, "history", "--dir", again, *options)
 
     everything = _count_entries(again, night.a.directory, night.phone.directory)
-    with Program(NODE, "run", "--dir", again, "--zone", "north", "--json", *LOOPBACK) as b, night.a.node() as a:
+    with Program(NODE, "run", "--dir", again, "--zone", "north", *REPLICA_OPTIONS) as b, night.a.node() as a:
         until_stored(b, _count_entries(again, night.a.directory))
         from_peers: Line = json.loads(history("--json"))
         assert from_peers["held"] == {"SALE": {"taps": 1, "amount_minor": 650}}

@@ -20,7 +20,7 @@ import pytest
 from mesh.core.kinds import Role
 from tests.programs import Program
 from tests.system.commands import COURIER, NODE
-from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_in_sync, until_stored
+from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, status, stop, until_in_sync, until_stored
 
 ADDRESSES = {"north": ("10.77.1.1", "10.77.1.2"), "south": ("10.77.2.1", "10.77.2.2")}
 
@@ -69,9 +69,8 @@ class Zones:
 
     def program(self, place: str, command: str, device: Enrolled, zone: str) -> Program:
         prefix = (self.ip, "netns", "exec", self.inside(place), "--")
-        return Program(
-            "tests.system.inside:enter", *prefix, command, "run", "--dir", device.directory, "--zone", zone, "--json"
-        )
+        options = ("--dir", device.directory, "--zone", zone, "--json", NO_HEARTBEATS)
+        return Program("tests.system.inside:enter", *prefix, command, "run", *options)
 
     def reaches(self, place: str, address: str) -> bool:
         """Return True if the namespace has a route to this address."""

@@ -14,7 +14,17 @@ from tests.office import write_office
 from tests.programs import Line, Program, run, run_ok, unwrap
 from tests.system.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, VENUE
 from tests.system.deployment import ledger_report, start_settlement
-from tests.system.processes import LOOPBACK, Enrolled, own_venue, status, stop, until_linked, until_note, until_stored
+from tests.system.processes import (
+    LOOPBACK,
+    NO_HEARTBEATS,
+    Enrolled,
+    own_venue,
+    status,
+    stop,
+    until_linked,
+    until_note,
+    until_stored,
+)
 
 DISCONNECT_S_MAX = 1.0
 """The longest that a link may stay open after its peer's revocation arrives."""
@@ -41,7 +51,15 @@ class Night:
 
     def office(self) -> Program:
         return Program(
-            NODE, "run", "--dir", self.directory / "event" / "manager", "--zone", "north", "--json", *LOOPBACK
+            NODE,
+            "run",
+            "--dir",
+            self.directory / "event" / "manager",
+            "--zone",
+            "north",
+            "--json",
+            NO_HEARTBEATS,
+            *LOOPBACK,
         )
 
     def revoke(self, *arguments: str | Path) -> str:

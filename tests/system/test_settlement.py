@@ -34,7 +34,7 @@ from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.programs import Line, Program, run, run_ok, unwrap
 from tests.system.commands import GATEWAY, NODE, SETTLEMENT
 from tests.system.deployment import ledger_report, start_settlement
-from tests.system.processes import Enrolled, aborts, own_venue
+from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue
 
 
 @dataclass
@@ -363,7 +363,7 @@ def gateway(world: World, name: str, address: str, *peers: str) -> Program:
     return Program(
         GATEWAY,
         *("run", "--dir", world.directory / name, "--upstream", address, "--zone", "north", "--no-mdns"),
-        *("--listen", "127.0.0.1:0", "--json", *peering),
+        *("--listen", "127.0.0.1:0", "--json", NO_HEARTBEATS, *peering),
     )
 
 
@@ -385,7 +385,7 @@ async def sell_at(directory: Path, bands: list[Wristband], device: EnrolledDevic
 
 def node(world: World, name: str, *peers: str) -> Program:
     peering = [part for peer in peers for part in ("--peer", peer)]
-    arguments = ("--zone", "north", "--no-mdns", "--listen", "127.0.0.1:0", "--json", *peering)
+    arguments = ("--zone", "north", "--no-mdns", "--listen", "127.0.0.1:0", "--json", NO_HEARTBEATS, *peering)
     return Program(NODE, "run", "--dir", world.directory / name, *arguments)
 
 
