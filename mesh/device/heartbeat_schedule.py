@@ -3,6 +3,7 @@
 * The interval is proportional to the number of devices, so the whole venue writes heartbeats at a constant rate.
 * A process starts with short intervals that double, because its links and its clock skew are still settling.
 * A change that the operator should see brings the next heartbeat forward. A token bucket limits that.
+* So does a phone's visit, because it may be the only way out for news of this device.
 * Heartbeats slow down as the telemetry quota fills, and stop before anyone is warned about that quota.
 """
 
@@ -24,6 +25,8 @@ EARLY_DELAY_S: Final = 3
 EARLY_BURST_MAX: Final = 6
 EARLY_REFILL_INTERVALS: Final = 4
 """After the burst, a device may write one early heartbeat in this many intervals."""
+PHONE_INTERVAL_SHARE: Final = 0.25
+"""A phone gets a new heartbeat if the last one is older than this share of the interval."""
 _QUOTA_SHARE_MAX: Final = 0.7
 _DOUBLING_BYTES: Final = MIB
 """The shortest interval doubles with each such amount of the device's telemetry."""
@@ -51,7 +54,7 @@ class HeartbeatSchedule:
         self._interval_s = 0
         """The last promise; 0 before the first heartbeat."""
         self._steady_s = INTERVAL_S_MIN
-        self._tokens, self._refilled_s = float(EARLY_BURST_MAX), now_s
+        self._tokens, self._written_s = float(EARLY_BURST_MAX), now_s
 
     @property
     def due_s(self) -> float:
@@ -63,16 +66,21 @@ class HeartbeatSchedule:
         if not has_changed or not self._interval_s:
             self._early_s = math.inf
         elif self._early_s == math.inf:
-            token_s = self._refilled_s + (1 - self._tokens) * self._refill_s
+            token_s = self._written_s + (1 - self._tokens) * self._refill_s
             self._early_s = max(now_s + EARLY_DELAY_S, token_s)
+
+    def on_phone(self, now_s: float) -> None:
+        """Make a heartbeat due at once, unless the last one is recent. This takes no token."""
+        if self._interval_s and now_s - self._written_s >= PHONE_INTERVAL_SHARE * self._steady_s:
+            self._periodic_s = min(self._periodic_s, now_s)
 
     def advance(self, devices: int, now_s: float) -> int:
         """Note that a heartbeat is being written, and return the seconds within which the next one is due."""
-        self._tokens = min(EARLY_BURST_MAX, self._tokens + (now_s - self._refilled_s) / self._refill_s)
+        self._tokens = min(EARLY_BURST_MAX, self._tokens + (now_s - self._written_s) / self._refill_s)
         self._tokens -= now_s < self._periodic_s
         self._steady_s = steady_interval_s(devices, self._usage.size_bytes)
         self._interval_s = min(self._steady_s, 2 * self._interval_s or steady_interval_s(0, self._usage.size_bytes))
-        self._refilled_s, self._periodic_s, self._early_s = now_s, now_s + self._interval_s, math.inf
+        self._written_s, self._periodic_s, self._early_s = now_s, now_s + self._interval_s, math.inf
         return self._interval_s
 
     @property

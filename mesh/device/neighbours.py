@@ -68,6 +68,9 @@ class Neighbours:
         """Return True if a lost peer is still to be reported. `linked` has the key ids of the current peers."""
         return any(kind is ContactType.LOST and peer not in linked for peer, (kind, _) in self._links.items())
 
+    def has_phone_since(self, since_s: float) -> bool:
+        return any(at_s >= since_s for _, at_s in self._phones.values())
+
     def take_contacts(self, linked: Container[bytes], now_s: float) -> tuple[PastContact, ...]:
         """Remove and return the contacts that have ended, except with the peers that are linked again."""
         ended = [(party, contact) for party, contact in (self._links | self._phones).items() if party not in linked]

@@ -23,7 +23,7 @@ from tests.system.bars import Bar, clone, enrol_bar, make_venue, stop, stored_lo
 from tests.system.commands import GATEWAY, SETTLEMENT, VENUE
 from tests.system.deployment import enrol, ledger_report, load_bootstrap_bundle
 from tests.system.lan import INTERFACE, Host, Lan
-from tests.system.processes import status
+from tests.system.processes import NO_HEARTBEATS, status
 from tests.system.shop import Shop, shop
 
 PAGE: Final = f"http://{ACCESS_POINT[0]}/"
@@ -82,8 +82,8 @@ def open_bar(bar: Bar) -> None:
     start_reader(bar)
 
 
-def start_reader(bar: Bar) -> None:
-    bar.open("--phones")
+def start_reader(bar: Bar, *options: str) -> None:
+    bar.open("--phones", *options)
     bar.running.until("phones")
 
 
@@ -135,7 +135,7 @@ def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
     north.present(north.own_wristband)
     north.pay("topup 20.00")
     stop([north])  # After a restart no telemetry is pending, so no new entry prompts the phone to ask again.
-    start_reader(north)
+    start_reader(north, NO_HEARTBEATS)
     phone.walk("north")
     until_headline(phone.open(), "TO THE GATE")
     assert north.running.until("carried")["bars"] == ["bar north"]
@@ -144,6 +144,8 @@ def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
 @pytest.mark.full
 def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list[Bar], phone: Phone) -> None:
     north, south = bars
+    stop([south])
+    start_reader(south, NO_HEARTBEATS)
     north.present(north.own_wristband)
     north.pay("topup 20.00")
     phone.walk("north")

@@ -17,7 +17,7 @@ from mesh.entries.wristband_record import key_id
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.own_logs import LogWriter
 
-POLL_S: Final = 1.0
+POLL_S: Final = 0.5
 _OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
 
 
@@ -33,7 +33,8 @@ class HeartbeatWriter:
     async def run(self) -> None:
         """Run until cancelled."""
         while True:
-            await trio.sleep_until(min(self._schedule.due_s, trio.current_time() + POLL_S))
+            polled_s = trio.current_time()
+            await trio.sleep_until(min(self._schedule.due_s, polled_s + POLL_S))
             await self._device.precedence.yield_to_tap()
             now_s = trio.current_time()
             if all(uplink.reached for uplink in self._device.uplinks):
@@ -41,6 +42,8 @@ class HeartbeatWriter:
             elif self._down_since_s is None:
                 self._down_since_s = now_s
             self._schedule.set_changed(self._previous is not None and self._is_outdated(self._previous), now_s)
+            if self._device.neighbours.has_phone_since(polled_s):
+                self._schedule.on_phone(now_s)
             if now_s >= self._schedule.due_s:
                 await self._write(self._compose(now_s))
 

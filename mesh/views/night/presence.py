@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -19,6 +19,8 @@ from mesh.views.night.report import Contact, Courier, Gateway, Link, Presence, T
 
 LiveStatus: TypeAlias = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
+_VISIT_MS: Final = 60_000
+"""A peer's report from this soon after a phone's visit probably came with that phone, which is the real contact."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,11 +58,12 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     }
     in_use = [device for device in views.devices.all() if device.serial not in views.trust.revocations]
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
+    links = _links(devices, liveness, live, now_ms)
     return PresenceSection(
         devices=devices,
         gateways=tuple(_gateways(in_use, devices, liveness)),
-        links=_links(devices, liveness, live, now_ms),
-        couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices)),
+        links=links,
+        couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
         latency=_tap_latency(views),
         newest_ms=max((ms for ms in heard if ms is not None), default=None),
         clock_skews_ms={
@@ -73,10 +76,11 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
 
 def _presence(liveness: Liveness, serial: int, zone: str | None, visit: _Visit | None) -> Presence:
     evidence = liveness.of(serial)
-    contacts = [] if visit is None else [Contact(_phone_name(visit.phone), True, visit.time_ms)]
-    if evidence.last_peer is not None:
-        contacts.append(Contact(evidence.last_peer[0].name, False, evidence.last_peer[1]))
-    reached_by = max(contacts, key=lambda contact: contact.time_ms, default=None)
+    reached_by = (
+        None if evidence.last_peer is None else Contact(evidence.last_peer[0].name, False, evidence.last_peer[1])
+    )
+    if visit is not None and (reached_by is None or reached_by.time_ms < visit.time_ms + _VISIT_MS):
+        reached_by = Contact(_phone_name(visit.phone), True, visit.time_ms)
     return Presence(evidence.is_active, evidence.heard_ms, zone, reached_by)
 
 
@@ -152,12 +156,15 @@ def _phones(holdings: Holdings, visits: Iterable[_Visit], zones: Mapping[int, st
         yield Courier(_phone_name(visit.phone), zones.get(visit.serial), visit.time_ms, tuple(authors))
 
 
-def _courier_devices(devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence]) -> Iterator[Courier]:
+def _courier_devices(
+    devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], links: Iterable[Link]
+) -> Iterator[Courier]:
     """Yield the couriers that have been heard. They do not report which entries they carry."""
+    linked = {int(serial) for link in links for serial in (link.first, link.second)}
     for device in devices:
         evidence = presence[device.serial]
         if Role.COURIER in device.roles and evidence.heard_ms is not None:
-            yield Courier(device.name, evidence.zone, evidence.heard_ms, ())
+            yield Courier(device.name, evidence.zone, evidence.heard_ms, (), device.serial in linked)
 
 
 def _tap_latency(views: DeviceViews) -> TapLatency | None:

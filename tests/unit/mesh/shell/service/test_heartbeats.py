@@ -32,7 +32,7 @@ def newest(device):
     return next((log.newest for log in device.views.heartbeats.logs()), None)
 
 
-def test_failed_uplink_and_lost_peer_are_reported_before_the_next_heartbeat_is_due(tmp_path):
+def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbeat_is_due(tmp_path):
     async def scenario():
         async with beating(BAR.write_directory(tmp_path / "bar")) as device:
             for number in range(200):
@@ -48,6 +48,12 @@ def test_failed_uplink_and_lost_peer_are_reported_before_the_next_heartbeat_is_d
             device.neighbours.on_link_ended(PEER.certificate, trio.current_time(), has_failed=True)
             await trio.sleep(6)
             assert [contact.type for contact in newest(device).contacts] == [ContactType.LOST]
+            await trio.sleep(160)
+            for new_heartbeats in (1, 0):
+                before = device.entries_held
+                device.neighbours.on_phone(bytes(8), trio.current_time())
+                await trio.sleep(1)
+                assert device.entries_held - before == new_heartbeats, "a phone that stays gets only one"
 
     run_virtually(scenario)
 
