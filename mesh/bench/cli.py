@@ -156,8 +156,8 @@ def settle(entries: int, *, as_json: bool) -> None:
 def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...], *, as_json: bool) -> None:
     """Measure the real programs on a whole festival's logs, at a tenth of its size and at full size.
 
-    Covers restarts, a spare reader, phones, storage, replication and taps. The default size needs about a quarter of an
-    hour and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
+    Covers restarts, a spare reader, phones, storage, reports, replication and taps. The default size needs about 20
+    minutes and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
     """
     # Imported lazily: only this command needs both the reader and the gateway.
     from mesh.bench.festival.run import measure_festival  # noqa: PLC0415

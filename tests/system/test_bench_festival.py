@@ -27,12 +27,22 @@ def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
     assert len(table) == 2 + len(LINES)
     rows, stores = result["rows"], FestivalDirectory.under(tmp_path, SIZE)
     manifest = stores.read_manifest()
-    assert {"ABORT", "ACK_BATCH", "DOUBLE_SPEND", "LATENCY", "SALE", "TAP", "TILL"} <= manifest.entries.keys()
+    assert {
+        "ABORT",
+        "HEARTBEAT",
+        "ACK_BATCH",
+        "DOUBLE_SPEND",
+        "LATENCY",
+        "SALE",
+        "TAP",
+        "TILL",
+    } <= manifest.entries.keys()
     assert rows["gateway"]["entries_forwarded"] >= manifest.tail_entries
     assert rows["spare"]["says_behind"]
     assert rows["spare"]["double_spend_declined_cpu_s"] is not None
     assert 0 < rows["phone"]["urgent_mb"] <= rows["phone"]["offered_mb"]
     assert all(figure > 0 for figure in rows["reports"].values())
+    assert all(figure > 0 for row in ("night", "dashboard") for figure in rows[row].values())
     assert list(tmp_path.iterdir()) == [stores.path]
 
     bar = stores.device(DeviceName.BAR)

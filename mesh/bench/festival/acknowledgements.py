@@ -12,7 +12,7 @@ from mesh.shell.identity.signers import LogSigner
 
 
 class Acknowledger:
-    """Acknowledges every log that grew. The gateway's own schedule decides what to publish, and when."""
+    """Acknowledges every money log that grew. The gateway's own schedule decides what to publish, and when."""
 
     def __init__(self, journal: Journal, gateway: Author, service: Author, epoch: bytes) -> None:
         self._journal, self._epoch = journal, epoch
@@ -22,7 +22,7 @@ class Acknowledger:
         self.logs: dict[bytes, OpenLog] = {}
 
     def on_appended(self, log: OpenLog) -> None:
-        if log.lane is not Lane.CONTROL:
+        if log.lane is Lane.MONEY:
             self.logs[log.log_id] = log
             self._schedule.add(log.log_id, self._journal.time_ms / 1000)
 

@@ -29,6 +29,11 @@ class Drawers:
         self._journal = journal
         self._totals = defaultdict[Author, _Totals](_Totals)
 
+    @property
+    def receipts_minor(self) -> int:
+        """The sum of all registers' receipts."""
+        return sum(totals.total_minor for totals in self._totals.values())
+
     def add_receipt(self, register: Author, total_minor: int) -> int:
         """Record a receipt, and return its number."""
         totals = self._totals[register]

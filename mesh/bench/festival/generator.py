@@ -15,6 +15,7 @@ import trio
 
 from mesh.bench.festival.acknowledgements import Acknowledger
 from mesh.bench.festival.authors import Author, Commit, OpenLog
+from mesh.bench.festival.heartbeats import Heartbeats
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import (
     REFERENCE_SALES,
@@ -29,9 +30,11 @@ from mesh.bench.festival.ledger import LedgerWriter
 from mesh.bench.festival.stores import DeviceStores, save_tail
 from mesh.bench.festival.trading import Trading, Wristband
 from mesh.bench.festival.venue import Venue, create_festival_venue
+from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 from mesh.entries.end import end_bodies
+from mesh.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
@@ -87,6 +90,10 @@ class _Festival:
         self._registers = [*self._bars, *venue.tills]
         self._wristbands = [self._trading.blank_wristband() for _ in range(size.wristbands)]
         self._next_round_ms = 0.0
+        self._heartbeats: Heartbeats | None = None
+        """None while the devices are switched off."""
+        self._closed_logs: dict[Author, list[KnownHead]] = {}
+        """The heads of the money logs that each register has closed."""
 
     def play(self, report: Callable[[str], None]) -> Manifest:
         sales = self._size.sales
@@ -115,6 +122,8 @@ class _Festival:
 
     def _advance_to(self, time_ms: int) -> None:
         self._journal.time_ms = time_ms
+        if self._heartbeats is not None:
+            self._heartbeats.write_due()
         if time_ms >= self._next_round_ms:
             self._next_round_ms = time_ms + 1000 * UPSTREAM_POLL_S
             self._acknowledger.run_round()
@@ -126,14 +135,28 @@ class _Festival:
             self._journal.commit(author, Lane.CONTROL, *announcements)
         for register in self._registers:
             self._trading.drawers.open(register)
+        self._heartbeats = Heartbeats(self._journal, (*self._registers, self._gateway))
 
     def _close_day(self) -> None:
         for author in self._registers:
             self._trading.drawers.count(author)
-            money = author.money_log
-            (end,) = end_bodies(None if money is None else money.head, ())
-            self._journal.commit(author, Lane.CONTROL, (Kind.END, end.encode()))
+            self._close_register(author)
+        self._heartbeats = None
         self._acknowledger.drain()
+
+    def _close_register(self, author: Author) -> None:
+        """Sign what the `close` command does."""
+        assert author.money_log is not None, "it has just counted its drawer"
+        seen = b"".join(
+            serial_suffix(other.certificate.serial) + other.money_log.log_id[:PREFIX_BYTES]
+            for other in self._closed_logs
+            if other is not author and other.money_log is not None
+        )
+        heads = self._closed_logs.setdefault(author, [])
+        heads.append(author.money_log.head)
+        close = CloseBody(is_final=True, money=tuple(heads), was_selling=True, seen=seen)
+        (end,) = end_bodies(heads[-1], ())
+        self._journal.commit(author, Lane.CONTROL, (Kind.CLOSE, close.encode()), (Kind.END, end.encode()))
 
     def _serve_guest(self, bar: Author) -> None:
         trading, rng = self._trading, self._rng
@@ -183,6 +206,7 @@ class _Festival:
             acknowledgement_bytes=sum(journal.entry_bytes[kind] for kind in ACKNOWLEDGEMENT_KINDS),
             tail_entries=tail_entries,
             sales_minor=self._trading.sales_minor,
+            all_sales_minor=self._trading.drawers.receipts_minor,
         )
 
     def _write_tail(self, originals: list[Wristband]) -> int:

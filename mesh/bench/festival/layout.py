@@ -15,7 +15,7 @@ REFERENCE_SALES: Final = 400_000
 REFERENCE_READERS: Final = 200
 MAIN_ZONE: Final = "main"
 FAR_ZONE: Final = "far"
-FORMAT: Final = 2
+FORMAT: Final = 3
 """Increase this when the generator's output changes, so that kept stores are not reused."""
 
 
@@ -38,7 +38,7 @@ class Sample(StrEnum):
     DOUBLE_SPENT = "double-spent"
 
 
-SAMPLE_COUNTS: Final = {Sample.VALID: 20, Sample.STALE: 50, Sample.DOUBLE_SPENT: 40}
+SAMPLE_COUNTS: Final = {Sample.VALID: 200, Sample.STALE: 50, Sample.DOUBLE_SPENT: 40}
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,8 @@ class Manifest:
     tail_entries: int
     sales_minor: int
     """Wristband sales less voids."""
+    all_sales_minor: int
+    """The same by all payment methods."""
     format: int = FORMAT
 
 
@@ -110,10 +112,11 @@ class FestivalDirectory:
         return manifest
 
     def copy_to(self, path: Path, *devices: DeviceName) -> FestivalDirectory:
-        """Copy these devices, the wristbands and the tail into a new directory, where they may be modified."""
+        """Copy these devices, the wristbands, tail and manifest into a new directory, where they may be modified."""
         copy = FestivalDirectory(path)
         shutil.copytree(self.wristbands, copy.wristbands)
         shutil.copy(self.tail, copy.tail)
+        shutil.copy(self._manifest, copy._manifest)
         for name in devices:
             shutil.copytree(self.device(name), copy.device(name))
         return copy

@@ -137,6 +137,12 @@ class Programs:
     async def settlement(self) -> Program:
         return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT)
 
+    async def dashboard(self, name: DeviceName) -> Program:
+        started_at, path = trio.current_time(), str(self.directory.device(name))
+        return Program(
+            await self.group.start("dashboard", "dashboard", path, "--json", "--listen", ANY_PORT), started_at
+        )
+
     async def _device(self, name: DeviceName, command: str, *options: str) -> Program:
         local = ("--interface", LOOPBACK, "--no-mdns", "--until-eof")
         return await self._start(name, command, *local, *options)

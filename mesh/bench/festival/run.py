@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, assert_never
+from typing import Any, Final, assert_never
 
 import trio
 
 from mesh.bench.festival import startup
 from mesh.bench.festival.generator import generate_festival
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
 from mesh.bench.festival.reports import measure_reports
 from mesh.bench.festival.spare import measure_spare
@@ -26,6 +27,16 @@ from mesh.bench.workload import WorkloadSize
 from mesh.errors import LocalError
 
 Report = Callable[[str], None]
+
+_WITH_PROGRAMS: Final[dict[Row, tuple[Callable[[FestivalDirectory], Awaitable[Figures]], tuple[DeviceName, ...]]]] = {
+    Row.RESTART: (startup.measure_restart, (DeviceName.BAR,)),
+    Row.GATEWAY: (startup.measure_gateway_start, (DeviceName.GATEWAY, DeviceName.SETTLEMENT)),
+    Row.SPARE: (measure_spare, (DeviceName.BAR, DeviceName.SPARE)),
+    Row.PHONE: (measure_phone, (DeviceName.BAR,)),
+    Row.NIGHT: (measure_night, (DeviceName.BAR, DeviceName.SETTLEMENT)),
+    Row.DASHBOARD: (measure_dashboard, (DeviceName.BAR,)),
+}
+"""The measurements that start programs, and the devices that each needs a copy of."""
 
 
 def measure_festival(size: FestivalSize, rows: Collection[Row], keep: Path | None, report: Report) -> dict[str, Any]:
@@ -72,18 +83,10 @@ class FestivalBenchmark:
         match row:
             case Row.FIRST_START:
                 return trio.run(startup.measure_first_start, self._stores())
-            case Row.RESTART:
-                with self._copy(DeviceName.BAR) as copy:
-                    return trio.run(startup.measure_restart, copy)
-            case Row.GATEWAY:
-                with self._copy(DeviceName.GATEWAY, DeviceName.SETTLEMENT) as copy:
-                    return trio.run(startup.measure_gateway_start, copy)
-            case Row.SPARE:
-                with self._copy(DeviceName.BAR, DeviceName.SPARE) as copy:
-                    return trio.run(measure_spare, copy)
-            case Row.PHONE:
-                with self._copy(DeviceName.BAR) as copy:
-                    return trio.run(measure_phone, copy)
+            case Row.RESTART | Row.GATEWAY | Row.SPARE | Row.PHONE | Row.NIGHT | Row.DASHBOARD:
+                measure, devices = _WITH_PROGRAMS[row]
+                with self._copy(*devices) as copy:
+                    return trio.run(measure, copy)
             case Row.STORAGE:
                 return _measure_storage(self._stores())
             case Row.STOPPED:
@@ -116,6 +119,9 @@ def _measure_storage(directory: FestivalDirectory) -> Figures:
     files = [file for file in directory.device(DeviceName.BAR).rglob("*") if file.is_file()]
     return {
         "acknowledgements_mb": round(manifest.acknowledgement_bytes / 1e6, 2),
+        "with_heartbeats_mb": round(
+            (manifest.acknowledgement_bytes + manifest.entry_bytes.get("HEARTBEAT", 0)) / 1e6, 2
+        ),
         "reader_mb": round(sum(file.stat().st_size for file in files) / 1e6, 1),
         "entries": manifest.entries,
         "entry_bytes": manifest.entry_bytes,

@@ -20,6 +20,8 @@ class Row(StrEnum):
     STORAGE = "storage"
     STOPPED = "stopped"
     REPORTS = "reports"
+    NIGHT = "night"
+    DASHBOARD = "dashboard"
     SYNC = "sync"
     TAP = "tap"
 
@@ -48,11 +50,18 @@ LINES: Final = (
     Line(Row.PHONE, "  offered to an empty phone", "{offered_mb:.1f} MB", "20 MB"),
     Line(Row.PHONE, "  urgent data is on it after", "{urgent_wall_s:.1f} s, {urgent_mb:.1f} MB", "10 s"),
     Line(Row.STORAGE, "acknowledgements on a reader", "{acknowledgements_mb:.1f} MB", "30 MB"),
+    Line(Row.STORAGE, "  with the heartbeats, which cause none", "{with_heartbeats_mb:.1f} MB", "30 MB"),
     Line(Row.STORAGE, "  all its files", "{reader_mb:.0f} MB"),
     Line(Row.STOPPED, "doctor of a stopped device", "{doctor_cpu_s:.1f} CPU s", "3 CPU s"),
     Line(Row.STOPPED, "status of a stopped device", "{status_cpu_s:.1f} CPU s", "3 CPU s"),
     Line(Row.REPORTS, "settlement takings", "{takings_cpu_s:.1f} CPU s, {takings_mb} MB", "10 CPU s, 200 MB"),
     Line(Row.REPORTS, "report of one bar", "{report_cpu_s:.1f} CPU s, {report_mb} MB", "3 CPU s"),
+    Line(Row.NIGHT, "night on a killed reader", "{stopped_cpu_s:.1f} CPU s, {stopped_mb} MB", "3 CPU s"),
+    Line(Row.NIGHT, "  on a running reader", "{running_cpu_s:.1f} CPU s, {running_mb} MB", "3 CPU s"),
+    Line(Row.NIGHT, "  on the ledger", "{ledger_cpu_s:.1f} CPU s, {ledger_mb} MB", "3 CPU s"),
+    Line(Row.NIGHT, "  on the ledger, without its cache", "{first_ledger_cpu_s:.1f} CPU s, {first_ledger_mb} MB"),
+    Line(Row.DASHBOARD, "emulated tap, p50 / p99", "{without_p50_ms:.1f} / {without_p99_ms:.1f} ms"),
+    Line(Row.DASHBOARD, "  with the reader's dashboard open", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "the same"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.51 or more"),
     Line(Row.TAP, "our share of a tap, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "2.5 / 13 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "2.5 / 13 ms"),

@@ -1,0 +1,48 @@
+"""The heartbeats of the generated devices, on the schedule of real ones."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Sequence
+from typing import Final
+
+from mesh.bench.festival.authors import Author
+from mesh.bench.festival.journal import Journal
+from mesh.bench.festival.layout import MAIN_ZONE
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.quota import Usage, quota_of
+from mesh.device.heartbeat_schedule import HeartbeatSchedule
+from mesh.entries.heartbeat import Heartbeat, PeerLink, UplinkState
+
+_PEERS: Final = 5
+
+
+class Heartbeats:
+    """The heartbeats of one day, whose processes start when this is created. Their links never change."""
+
+    def __init__(self, journal: Journal, devices: Sequence[Author]) -> None:
+        self._journal, self._devices = journal, devices
+        self._schedules = [HeartbeatSchedule(_no_usage(device), journal.time_ms / 1000) for device in devices]
+        self._due = sorted((schedule.due_s, index) for index, schedule in enumerate(self._schedules))
+
+    def write_due(self) -> None:
+        now_s = self._journal.time_ms / 1000
+        while self._due[0][0] <= now_s:
+            index = self._due[0][1]
+            self._write(index, self._schedules[index].advance(len(self._devices), now_s))
+            heapq.heapreplace(self._due, (self._schedules[index].due_s, index))
+
+    def _write(self, index: int, next_s: int) -> None:
+        device, others = self._devices[index], (*self._devices[index + 1 :], *self._devices[:index])
+        heartbeat = Heartbeat(
+            next_s,
+            MAIN_ZONE,
+            money=None if (log := device.money_log) is None else (log.log_id, log.seq),
+            links=tuple(PeerLink(peer.key_id, 0) for peer in others[:_PEERS]),
+            uplink=UplinkState(None, 0) if Role.GATEWAY in device.certificate.roles else None,
+        )
+        self._journal.commit(device, Lane.TELEMETRY, (Kind.HEARTBEAT, heartbeat.encode()))
+
+
+def _no_usage(device: Author) -> Usage:
+    return Usage(device.certificate, Lane.TELEMETRY, quota_of(device.certificate.roles, Lane.TELEMETRY))
