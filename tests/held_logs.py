@@ -53,9 +53,9 @@ class HeldLogs:
                 self.entries_read += len(batch.ids)
                 yield batch
 
-    def money(self, night=None):
+    def money(self, night=None, cases=()):
         nights = find_nights(self.views)
-        return money_section(self, nights, night or len(nights), Wording(Currency("EUR", 2), 0))
+        return money_section(self, nights, night or len(nights), cases, Wording(Currency("EUR", 2), 0))
 
 
 def acknowledgements(venue, *heads):

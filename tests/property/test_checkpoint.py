@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.shell.devices.device import open_device
+from mesh.shell.service.night import read_night
 from mesh.shell.service.status import status_on_disk
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from tests import checkpointed
@@ -37,6 +38,12 @@ def lifetimes(draw):
     return [(rng.choice((1, 5, NEVER)) if start else 1, steps[start:end]) for start, end in pairwise(ends)]
 
 
+def night_amounts(directory):
+    """The running totals depend on the order of arrival, so only the amounts derived from them can be compared."""
+    report = read_night(directory)
+    return report.money, report.drawers, report.losses, [device.money for device in report.devices]
+
+
 async def play(directory, lives):
     """Return what the device knows before its last stop, after a restart, and after a restart without a checkpoint."""
     reasons = set()
@@ -51,9 +58,10 @@ async def play(directory, lives):
     async with open_device(directory, surroundings=runtime(NEVER), progress=progress) as device:
         resumed = observe(device)
     assert reasons <= {"it is out of date"}, "a checkpoint was discarded"
-    resumed_status = status_on_disk(directory, 0)
+    resumed_status, resumed_amounts = status_on_disk(directory, 0), night_amounts(directory)
     (directory / CHECKPOINT_FILE).unlink()
     assert status_on_disk(directory, 0) == resumed_status
+    assert night_amounts(directory) == resumed_amounts
     async with open_device(directory, surroundings=runtime(NEVER)) as device:
         return running, resumed, observe(device)
 

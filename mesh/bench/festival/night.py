@@ -28,6 +28,8 @@ from mesh.dashboard.server import REPORT_PATH
 
 _POLL_S: Final = 1.0
 """The interval of a page that is visible."""
+_TAPS_MIN: Final = 5
+_SALES_PER_TAP: Final = 2000
 
 
 async def measure_night(directory: FestivalDirectory) -> Figures:
@@ -80,9 +82,9 @@ async def measure_dashboard(directory: FestivalDirectory) -> Figures:
 
 
 async def _sell(reader: Reader, directory: FestivalDirectory) -> list[dict[str, float]]:
-    """Return the duration of a sale to each valid wristband, in microseconds by the reader's own stopwatch."""
-    taps = []
-    for number in range(SAMPLE_COUNTS[Sample.VALID]):
+    """Return the durations of some sales to valid wristbands, in microseconds by the reader's own stopwatch."""
+    taps, count = [], max(_TAPS_MIN, directory.read_manifest().entries["SALE"] // _SALES_PER_TAP)
+    for number in range(min(count, SAMPLE_COUNTS[Sample.VALID])):
         await reader.require_sale(directory.wristband(Sample.VALID, number))
         green = reader.latest("green")
         assert green is not None

@@ -45,14 +45,14 @@ def night_report(
     if not 1 <= number <= len(nights):
         raise NoSuchNight(f"night {number} has not begun: this device knows of nights 1 to {len(nights)}")
     *earlier, progress = measure_nights(holdings, nights[:number], active)
-    money = money_section(holdings, nights, number, wording)
+    cases, case_problems = cases_section(holdings, wording)
+    money = money_section(holdings, nights, number, cases, wording)
     described = [
         describe_bar(device, presence.devices[serial := device.part.device.serial], money.devices[serial], wording)
         for device in progress.devices
     ]
     bars = tuple(bar for bar, _ in described)
     is_complete = progress.is_complete and all(one.is_complete for one in earlier)
-    cases, case_problems = cases_section(holdings, wording)
     problems = [
         *case_problems,
         *presence_problems(holdings, presence, live, wording, is_complete=is_complete),

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.views.night.holdings import Holdings
-from mesh.views.night.report import Loss, Problem, Severity
+from mesh.views.night.report import Case, Loss, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import AttributedLoss
 from mesh.views.register.voucher_number import group_digits
@@ -27,14 +27,12 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.MISSING_ENTRIES: "Bring in the tills that are missing. This clears when their entries arrive.",
     LossReason.REVOKED_DEVICE: "No guest is charged. Decide whether the bar is to be paid for these taps.",
     LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify' on it.",
-    LossReason.REIMBURSEMENT: "Nothing is left to do. 'tapmesh settlement show' names the till and the purchase.",
     LossReason.UNFINISHED_TAP: "Start that reader, and hold the wristband to it. Until then nothing is posted.",
     LossReason.VOUCHER_USED_TWICE: "Both sales stand, and the venue pays both bars. See 'tapmesh settlement show'.",
 }
 _HEADINGS: Final[Mapping[str, str]] = {
     LossAccount.LOSS: "is lost",
     LossAccount.SUSPENSE: "is in suspense",
-    LossAccount.BORNE_BY_VENUE: "is borne by the venue",
     LossAccount.UNPOSTED: "may be lost",
 }
 
@@ -89,9 +87,13 @@ def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
             yield Loss(rest[0].account, reason.value, text, _total(rest), None, _only_device(rest))
 
 
-def loss_problems(losses: Iterable[Loss], wording: Wording) -> Iterator[Problem]:
-    """Yield one problem for each reason. Its code is the reason."""
-    for reason, group in _by_reason(losses).items():
+def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wording) -> Iterator[Problem]:
+    """Yield one problem for each reason. Reimbursements, and the losses of resolved cases, need no action."""
+    resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
+    undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
+    for reason, group in _by_reason(undecided).items():
+        if reason is LossReason.REIMBURSEMENT:
+            continue
         first, device, amount_minor = group[0], _only_device(group), _total(group)
         if len(group) == 1:
             subject, detail = first.wristband or device or "", first.text
@@ -99,7 +101,7 @@ def loss_problems(losses: Iterable[Loss], wording: Wording) -> Iterator[Problem]
             subject = device or f"{len(group):,} items"
             detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
         text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
-        yield Problem(reason.value, Severity.WARNING, subject, text, _REMEDIES[reason], amount_minor)
+        yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, _REMEDIES[reason], amount_minor)
 
 
 def _total(losses: Iterable[Loss]) -> int:

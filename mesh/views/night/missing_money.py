@@ -124,5 +124,5 @@ def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> It
             continue
         head, serial = receipts.settled_head(log_id), trust.author(log_id)
         if head is not None and head.sum_minor is not None and (serial is None or trust.contested_from(log_id) is None):
-            stored_minor = logs[log_id].totals(last_seq=head.head_seq).control_minor if log_id in logs else 0
+            stored_minor = logs[log_id].settled.control_minor if log_id in logs else 0
             yield serial, head.sum_minor - stored_minor

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.kinds import SELLING, Role
 from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.views.night.missing_money import MissingMoney, find_missing_money
 from mesh.views.night.nights import Night
 from mesh.views.night.registers import MoneyLog, read_registers
-from mesh.views.night.report import DeviceMoney, Drawer, Loss, MoneyPlaces, Problem, Severity
+from mesh.views.night.report import Case, DeviceMoney, Drawer, Loss, MoneyPlaces, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.sales.running_totals import add_up
@@ -29,17 +29,13 @@ class MoneySection:
     problems: tuple[Problem, ...]
 
 
-def money_section(holdings: Holdings, nights: Sequence[Night], number: int, wording: Wording) -> MoneySection:
+def money_section(
+    holdings: Holdings, nights: Sequence[Night], number: int, cases: Sequence[Case], wording: Wording
+) -> MoneySection:
     """Compute the amounts for night `number` of `nights`. All stored money entries must have been folded."""
     reader = TapReader(holdings)
     wristbands = examine_wristbands(holdings, reader)
-    settled = {
-        log_id: holdings.settled_seq(log_id)
-        for log_id, genesis in holdings.geneses.items()
-        if genesis.lane is Lane.MONEY
-    }
-    carried = _carried_seqs(holdings, settled)
-    registers = read_registers(holdings, wristbands.unposted, lambda log_id: (settled[log_id], carried[log_id]))
+    registers = read_registers(holdings, wristbands.unposted)
     logs = {log.log_id: log for of_register in registers.values() for log in of_register}
     missing = find_missing_money(holdings, reader, wristbands.with_gaps, logs)
     shifts = (shift for of_register in registers.values() for shift in drawer_shifts(holdings, of_register))
@@ -48,16 +44,16 @@ def money_section(holdings: Holdings, nights: Sequence[Night], number: int, word
     losses = list_losses(holdings, wristbands.losses)
     return MoneySection(
         devices={
-            device.serial: _device_money(registers.get(device.serial, ()), settled, missing[device.serial])
+            device.serial: _device_money(registers.get(device.serial, ()), missing[device.serial])
             for device in holdings.views.devices.all()
             if device.roles & SELLING
         },
-        places=_places(holdings, list(logs.values()), settled, carried, missing, wristbands.balance_minor),
+        places=_places(holdings, logs.values(), missing, wristbands.balance_minor),
         drawers=tuple(drawers),
         losses=tuple(shorten_losses(losses)),
         problems=(
             *drawer_problems(drawers, closed, wording),
-            *loss_problems(losses, wording),
+            *loss_problems(losses, cases, wording),
             *_unattributed_problems(holdings, missing, wording),
         ),
     )
@@ -67,20 +63,11 @@ def _logs_of(nights: Iterable[Night]) -> set[bytes]:
     return {log_id for night in nights for part in night.devices for log_id in part.logs}
 
 
-def _carried_seqs(holdings: Holdings, settled: Mapping[bytes, int]) -> dict[bytes, int]:
-    """Return the last seq of each money log that is settled or on a phone."""
-    carried = dict(settled)
-    for phone in holdings.views.carried.carrying(lambda log_id, seq: seq <= settled.get(log_id, seq)):
-        for log_id, seq in phone.logs:
-            carried[log_id] = max(seq, carried[log_id])
-    return carried
-
-
-def _device_money(logs: Sequence[MoneyLog], settled: Mapping[bytes, int], missing: MissingMoney) -> DeviceMoney:
-    held = add_up(log.totals() for log in logs)
+def _device_money(logs: Sequence[MoneyLog], missing: MissingMoney) -> DeviceMoney:
+    held = add_up(part for log in logs for part in (log.settled, log.unsettled))
     return DeviceMoney(
         held_minor=held.recorded_minor,
-        unsettled_minor=sum(log.totals(settled[log.log_id]).recorded_minor for log in logs),
+        unsettled_minor=sum(log.unsettled.recorded_minor for log in logs),
         missing_minor=missing.at_least_minor,
         sales_minor=held.sales_minor,
         top_ups_minor=held.top_ups_minor,
@@ -88,32 +75,22 @@ def _device_money(logs: Sequence[MoneyLog], settled: Mapping[bytes, int], missin
 
 
 def _places(
-    holdings: Holdings,
-    logs: Sequence[MoneyLog],
-    settled: Mapping[bytes, int],
-    carried: Mapping[bytes, int],
-    missing: Mapping[int | None, MissingMoney],
-    on_wristbands_minor: int,
+    holdings: Holdings, logs: Collection[MoneyLog], missing: Mapping[int | None, MissingMoney], on_wristbands_minor: int
 ) -> MoneyPlaces:
     """Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones."""
-    held = add_up(log.totals() for log in logs)
-    unsettled = add_up(log.totals(settled[log.log_id]) for log in logs)
-    is_gateway = Role.GATEWAY in holdings.certificate.roles
-    at_gateway_minor = unsettled.sales_minor if is_gateway else 0
-    on_phones_minor = (
-        0 if is_gateway else sum(log.totals(settled[log.log_id], carried[log.log_id]).sales_minor for log in logs)
-    )
-    settled_elsewhere_minor = sum(found.settled_minor for found in missing.values())
+    settled, unsettled = add_up(log.settled for log in logs), add_up(log.unsettled for log in logs)
+    if Role.GATEWAY in holdings.certificate.roles:
+        on_phones_minor, at_gateway_minor = 0, unsettled.sales_minor
+    else:
+        on_phones_minor, at_gateway_minor = sum(log.carried.sales_minor for log in logs), 0
+    at_bars_minor = unsettled.sales_minor - on_phones_minor - at_gateway_minor
     return MoneyPlaces(
         on_wristbands_minor=on_wristbands_minor,
-        at_bars_minor=unsettled.sales_minor
-        - at_gateway_minor
-        - on_phones_minor
-        + _unsettled_missing_sales(holdings, missing),
+        at_bars_minor=at_bars_minor + _unsettled_missing_sales(holdings, missing),
         on_phones_minor=on_phones_minor,
         at_gateway_minor=at_gateway_minor,
-        in_ledger_minor=held.sales_minor - unsettled.sales_minor + settled_elsewhere_minor,
-        top_ups_minor=held.top_ups_minor,
+        in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in missing.values()),
+        top_ups_minor=settled.top_ups_minor + unsettled.top_ups_minor,
         unsettled_top_ups_minor=unsettled.top_ups_minor,
     )
 

@@ -5,7 +5,7 @@ The running totals (:mod:`mesh.views.sales.running_totals`) are used wherever th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
@@ -21,29 +21,25 @@ from mesh.views.sales.running_totals import Run, Totals, add_up, read_movements
 
 @dataclass(frozen=True, slots=True)
 class MoneyLog:
-    """A money log, divided into runs that all have totals."""
+    """A money log's runs, which all have totals, and their sums."""
 
     log_id: bytes
     genesis: Genesis
     runs: Sequence[Run]
+    settled: Totals
+    unsettled: Totals
+    carried: Totals
+    """The part of `unsettled` that a phone has picked up."""
 
-    def totals(self, after_seq: int = -1, last_seq: int = ENTRY_SEQ_MAX) -> Totals:
-        """Sum a range of entries. Its bounds must be among the `cuts` of :func:`read_registers`."""
-        return add_up(run.totals for run in self.runs if run.totals and after_seq < run.last_seq <= last_seq)
 
-
-def read_registers(
-    holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], cuts: Callable[[bytes], Collection[int]]
-) -> dict[int, list[MoneyLog]]:
+def read_registers(holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> dict[int, list[MoneyLog]]:
     """Return the money logs of each register that has any, oldest first. The keys are serials, ordered by name.
 
-    Args:
-        unposted: The taps to leave out, as in :class:`~mesh.views.night.wristbands.WristbandFindings`.
-        cuts: Returns the seqs of a log at which a run has to end.
+    `unposted` has the taps to leave out (:class:`~mesh.views.night.wristbands.WristbandFindings`).
     """
     reader = _LogReader(holdings, unposted)
     return {
-        device.serial: [reader.read(log_id, cuts(log_id)) for log_id in log_ids]
+        device.serial: [reader.read(log_id) for log_id in log_ids]
         for device in holdings.views.devices.all()
         if (log_ids := holdings.views.closes.money_logs(device.serial))
     }
@@ -58,10 +54,25 @@ class _LogReader:
             self._rejected.setdefault(log_id, []).append(seq)
         self._nonces: dict[int, set[bytes]] = {}
         """The sales that each register has had so far. It may sign one again after a restore."""
+        self._carried: dict[bytes, int] = {}
+        for phone in holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id)):
+            for log_id, seq in phone.logs:
+                self._carried[log_id] = max(seq, self._carried.get(log_id, 0))
 
-    def read(self, log_id: bytes, cuts: Collection[int]) -> MoneyLog:
-        genesis = self._holdings.geneses[log_id]
-        seen = self._nonces.setdefault(genesis.certificate.serial, set())
+    def read(self, log_id: bytes) -> MoneyLog:
+        settled_seq = self._holdings.settled_seq(log_id)
+        carried_seq = self._carried.get(log_id, settled_seq)
+        runs = self._read_runs(log_id, settled_seq, carried_seq)
+
+        def totals(after_seq: int, last_seq: int) -> Totals:
+            return add_up(run.totals for run in runs if after_seq < run.last_seq <= last_seq and run.totals)
+
+        parts = totals(-1, settled_seq), totals(settled_seq, ENTRY_SEQ_MAX), totals(settled_seq, carried_seq)
+        return MoneyLog(log_id, self._holdings.geneses[log_id], runs, *parts)
+
+    def _read_runs(self, log_id: bytes, settled_seq: int, carried_seq: int) -> list[Run]:
+        """Return runs that cover a log once, and do not extend across the end of either of these entries."""
+        seen = self._nonces.setdefault(self._holdings.geneses[log_id].certificate.serial, set())
         is_forked = self._holdings.views.trust.contested_from(log_id) is not None
         invalid = {*self._unposted.get(log_id, {}).values(), *self._rejected.get(log_id, ())}
         runs, next_seq = list[Run](), 0
@@ -70,7 +81,8 @@ class _LogReader:
             if (
                 totals is None
                 or first_seq < next_seq
-                or any(first_seq <= cut < last_seq for cut in cuts)
+                or first_seq <= settled_seq < last_seq
+                or first_seq <= carried_seq < last_seq
                 or (invalid and not invalid.isdisjoint(range(first_seq, last_seq + 1)))
             ):
                 continue
@@ -82,7 +94,7 @@ class _LogReader:
                 runs.append(run)
                 next_seq = last_seq + 1
         runs += self._read_entries(log_id, next_seq, ENTRY_SEQ_MAX, seen)
-        return MoneyLog(log_id, genesis, runs)
+        return runs
 
     def _read_entries(self, log_id: bytes, first_seq: int, last_seq: int, seen: set[bytes]) -> Iterator[Run]:
         genesis, unposted = self._holdings.geneses[log_id], self._unposted.get(log_id, {})

@@ -13,7 +13,7 @@ from mesh.entries.till import TillAction
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.views.night.drawers import LISTED_MAX
 from mesh.views.night.losses import ITEMS_PER_REASON_MAX
-from mesh.views.night.report import MoneyPlaces
+from mesh.views.night.report import Case, MoneyPlaces
 from mesh.views.register.voucher_number import make_voucher_number
 from mesh.views.sales.running_totals import RUN_ENTRIES
 from mesh.views.wristbands.number import wristband_number
@@ -163,8 +163,21 @@ def test_spending_on_a_replaced_wristband_is_explained(event):
 
     (problem,) = event.money().problems
 
-    assert (problem.code, problem.subject) == ("replaced_wristband", wristband_number(lost.card))
+    assert (problem.code, problem.subject) == ("loss_replaced_wristband", wristband_number(lost.card))
     assert problem.text.startswith(f"EUR 7.50 is lost. Wristband {problem.subject} at Far: a lost wristband was used")
+
+
+@pytest.mark.parametrize(("resolution", "problems"), [(None, ["loss_double_spend"]), ("written_off", [])])
+def test_a_loss_is_a_problem_until_its_case_is_resolved(event, resolution, problems):
+    band = event.wristband(500)
+    band.clone().sell(event.far, 400)
+    band.sell(event.bar, 300)
+    case = Case("id", wristband_number(band.card), 400, resolution, ())
+
+    money = HeldLogs(event.venue, [event.till, event.bar, event.far]).money(cases=[case])
+
+    assert [(loss.amount_minor, loss.device) for loss in money.losses] == [(200, "Bar and Far")]
+    assert [problem.code for problem in money.problems] == problems
 
 
 def test_a_second_reissue_is_explained(event):
@@ -204,7 +217,9 @@ def test_a_long_list_of_losses_is_shortened_and_keeps_its_sum(event):
     money = event.money(revocations=[event.venue.revocation(event.far.device, (event.far, 0))])
 
     assert [loss.amount_minor for loss in money.losses] == [100] * ITEMS_PER_REASON_MAX + [1000]
-    assert [(one.code, one.subject, one.amount_minor) for one in money.problems] == [("revoked_device", "Far", 6000)]
+    assert [(one.code, one.subject, one.amount_minor) for one in money.problems] == [
+        ("suspense_revoked_device", "Far", 6000)
+    ]
 
 
 def test_an_uncounted_drawer_is_a_problem_once_its_device_has_closed(event):
