@@ -4,15 +4,18 @@ from mesh.shell.service.night import read_night
 
 
 def check_night_amounts(outcome):
-    """The office has a checkpoint of every log, and a register reads its own entries."""
+    """The ledger has running totals of every log. A register has a checkpoint, and reads its own entries."""
     accounts = outcome.tally.accounts
     loaded = -accounts["top_ups"] - accounts["payouts"]
-    for directory in (outcome.office, outcome.stations[0].host.directory):
+    for directory in (outcome.ledger, outcome.stations[0].host.directory):
         first = read_night(directory, 1)
         reports = [first, *(read_night(directory, night) for night in range(2, read_night(directory).night + 1))]
         money, devices = first.money, {device.serial: device.money for device in first.devices}
         assert (money.on_wristbands_minor, money.top_ups_minor) == (loaded - accounts["wristbands"], loaded)
-        assert money.at_bars_minor == sum(device.sales_minor for device in devices.values())
+        sales = sum(device.sales_minor for device in devices.values())
+        assert (money.at_bars_minor, money.in_ledger_minor) == (
+            (0, sales) if directory == outcome.ledger else (sales, 0)
+        )
         assert not first.losses
         for station in outcome.stations:
             serial, tally = str(station.host.serial), station.tally
