@@ -65,6 +65,8 @@ class StatusReporter:
         device = self._device
         node = device.node.status(trio.current_time())
         own = await self._own(node.own_logs)
+        await device.precedence.yield_to_tap()
+        open_bars = _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms())
         now_s, fiscal = trio.current_time(), device.fiscal()
         backlog, alerts = device.node.backlog(now_s), [*device.alerts.current(), *output_alerts()]
         if backlog is not None:
@@ -85,7 +87,7 @@ class StatusReporter:
             "unverified_entries": device.verifier.pending,
             "stopped": _stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
-            "open": _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms()),
+            "open": open_bars,
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
             "own": own,

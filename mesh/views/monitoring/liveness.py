@@ -9,6 +9,7 @@ implausible prove nothing.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -73,11 +74,10 @@ class Liveness:
         self._own_skew_ms = 1000 * own.newest.skew_s if own is not None and is_current else 0
         self._serials = {key_id(device.log_key): device.serial for device in views.devices.all()}
         self._signs: defaultdict[int, list[_Sign]] = defaultdict(list)
-        for log in self.logs:
-            self._add_heartbeats(log)
+        self._add_heartbeats()
         for serial, stamp_ms in stamps:
             promise_s = self.newest[serial].newest.next_s if serial in self.newest else DEFAULT_PROMISE_S
-            self._add(serial, _Sign(stamp_ms - self.skew_ms(serial), False, promise_s))
+            self._add(serial, stamp_ms - self.skew_ms(serial), promise_s)
         for serial, poll_ms in polls:  # An uplink polls every second, so a longer pause is the loss of a link.
             self._signs[serial].append(_Sign(min(poll_ms, now_ms), True, 0, views.devices.by_serial(observer)))
         self._stopped = observer if linked is None else None
@@ -111,20 +111,33 @@ class Liveness:
     def local_ms(self, corrected_ms: int) -> int | None:
         """Convert a time that is corrected for its author's skew to the observer's clock; None if it is implausible."""
         time_ms = corrected_ms + self._own_skew_ms
-        return min(time_ms, self._now_ms) if -GRACE_MS <= self._now_ms - time_ms <= _PAST_MS_MAX else None
+        return min(time_ms, self._now_ms) if self._is_plausible(time_ms) else None
 
-    def _add_heartbeats(self, log: LogHeartbeats) -> None:
-        promise_s = log.newest.next_s
-        self._add(log.device.serial, _Sign(log.time_ms, False, promise_s))
-        for link in log.newest.links:
-            self._add(self.serial_of(link.peer), _Sign(log.time_ms, False, promise_s, log.device))
-        for party, time_ms, kind in log.contacts:
-            is_loss = kind is ContactType.LOST
-            self._add(self.serial_of(party), _Sign(time_ms, is_loss, 0 if is_loss else DEFAULT_PROMISE_S, log.device))
+    def _add_heartbeats(self) -> None:
+        # Most reports are superseded by their subject's own heartbeat. Skipping them keeps a status query short.
+        since_ms = dict.fromkeys(self._serials, 0)
+        for serial, log in self.newest.items():
+            self._add(serial, log.time_ms, log.newest.next_s)
+            if self.local_ms(log.time_ms) is not None:
+                since_ms[key_id(log.device.log_key)] = log.time_ms - 1000 * log.newest.next_s
+        for log in self.logs:
+            witness, time_ms = log.device, log.time_ms
+            for peer, _ in log.newest.links:
+                if time_ms >= since_ms.get(peer, math.inf):
+                    self._add(self._serials[peer], time_ms, log.newest.next_s, witness)
+            for peer, ended_ms, kind in log.contacts:
+                if ended_ms >= since_ms.get(peer, math.inf):
+                    promise_s = 0 if kind is ContactType.LOST else DEFAULT_PROMISE_S
+                    self._add(self._serials[peer], ended_ms, promise_s, witness)
 
-    def _add(self, serial: int | None, sign: _Sign) -> None:
-        if serial is not None and self.local_ms(sign.time_ms) is not None:
-            self._signs[serial].append(_Sign(sign.time_ms + self._own_skew_ms, *sign[1:]))
+    def _add(self, serial: int, corrected_ms: int, promise_s: int, witness: DeviceCertificate | None = None) -> None:
+        """Add a sign of life, if its time is plausible. One that promises nothing is the loss of a link."""
+        time_ms = corrected_ms + self._own_skew_ms
+        if self._is_plausible(time_ms):
+            self._signs[serial].append(_Sign(time_ms, not promise_s, promise_s, witness))
+
+    def _is_plausible(self, time_ms: int) -> bool:
+        return -GRACE_MS <= self._now_ms - time_ms <= _PAST_MS_MAX
 
 
 def _newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
