@@ -68,8 +68,11 @@ def _money(report: NightReport) -> Markup:
     )
     settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Share in the ledger")
-    title = f"Where the money is, {report.currency}"
-    return sections.section("money", title, tag("ol.way", steps), bar if settled_minor or pending_minor else None)
+    top_ups = f"Top-ups less payouts: {amount(report, money.top_ups_minor)}"
+    if money.unsettled_top_ups_minor:
+        top_ups += f", of which {amount(report, money.unsettled_top_ups_minor)} not yet in the ledger"
+    content = tag("ol.way", steps), bar if settled_minor or pending_minor else None, sections.note(top_ups)
+    return sections.section("money", f"Where the money is, {report.currency}", content)
 
 
 def _problems(report: NightReport) -> Markup:

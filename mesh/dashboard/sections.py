@@ -170,7 +170,9 @@ def drawers(report: NightReport) -> Markup | None:
 
 def losses(report: NightReport) -> Markup | None:
     def table(some: Sequence[Loss]) -> Markup:
-        rows = ((loss.account.capitalize(), loss.text, amount(report, loss.amount_minor)) for loss in some)
+        rows = (
+            (loss.account.replace("_", " ").capitalize(), loss.text, amount(report, loss.amount_minor)) for loss in some
+        )
         return _table(("Account", "Reason", report.currency), rows)
 
     ordered = sorted(report.losses, key=lambda loss: -abs(loss.amount_minor))

@@ -15,7 +15,9 @@ from mesh.demo.event import DemoEvent
 from mesh.entries.tap_body import decode_tap
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.service.cases import open_cases
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from mesh.views.wristbands.cases import find_cases, prove_case
 from mesh.views.wristbands.evidence import verify_proof
 
 
@@ -55,10 +57,16 @@ def read_reader_logs(event: DemoEvent) -> ReaderLogs:
     return ReaderLogs(taps, heads)
 
 
-def read_proofs(directory: Path) -> list[bytes]:
+def _stored_proofs(directory: Path) -> list[bytes]:
     """Return the double-spend proofs in a device's own.db."""
     with closing(BatchStore(directory / OWN_FILE, Durability.POWER_CUT, read_only=True)) as store:
         return [body for _, body in store.evidence()]
+
+
+def export_proofs(directory: Path) -> list[bytes]:
+    """Return the proof of each case that a device knows, as `tapmesh cases export` writes it."""
+    with open_cases(directory) as source:
+        return [prove_case(case, source.root).data for case in find_cases(source)]
 
 
 def double_spends(event: DemoEvent, observed: DemoObservations) -> list[dict[str, Any]]:
@@ -66,7 +74,7 @@ def double_spends(event: DemoEvent, observed: DemoObservations) -> list[dict[str
     by_wristband: dict[bytes, dict[str, Any]] = {}
     for bar in ("Bar A", "Bar C"):
         root = load_identity(event.readers[bar].directory).root
-        for body in read_proofs(event.readers[bar].directory):
+        for body in _stored_proofs(event.readers[bar].directory):
             proof = verify_proof(body, root)
             spend = by_wristband.setdefault(
                 proof.card,

@@ -14,7 +14,7 @@ import trio
 
 from mesh.demo.acts import READERS, CloneDemo, read_ledger
 from mesh.demo.event import LOOPBACK, DemoEvent, format_money, plan_event, set_up
-from mesh.demo.figures import count_lost_entries, double_spends, read_proofs, read_reader_logs, read_replica_digest
+from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, read_reader_logs, read_replica_digest
 from mesh.demo.phone import open_proxy
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup
 from mesh.demo.stage import Stage, open_stage
@@ -131,7 +131,7 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
     logs, ledger = read_reader_logs(event), await read_ledger(event)
     replicas = [await read_replica_digest(event.readers[name].directory) for name in READERS]
     replicas.append(await read_replica_digest(event.gateway))
-    proofs = read_proofs(event.readers["Bar A"].directory)
+    proofs = export_proofs(event.readers["Bar A"].directory)
     before = observed.ledger_before_resend
     spends = double_spends(event, observed)
     figures: dict[str, Any] = {

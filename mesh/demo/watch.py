@@ -1,11 +1,12 @@
 """`tapmesh demo --watch`: the clone demo's venue with its dashboard, repeating one story until it is stopped.
 
-The gateway has no mDNS and knows only the north's addresses, so the south's logs reach it by courier alone.
+The dashboard runs beside the gateway in the north. The south's logs reach it by courier alone.
 """
 
 from __future__ import annotations
 
 import itertools
+import json
 import signal
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,7 +39,9 @@ async def watch_demo(seed: int, stage: Stage, output: Output) -> None:
 async def _play(seed: int, stage: Stage, output: Output) -> None:
     async with create_event(seed, stage) as venue, open_processes(stage) as children:
         demo = CloneDemo(venue, stage, children, with_courier=True)
-        courier = await _open_venue(demo)
+        await demo.start_readers()
+        north = await _north_only_options(demo)
+        courier = await _open_venue(demo, north)
         dashboard = await children.start(
             "Dashboard", "dashboard", str(venue.gateway), "--listen", f"{LOOPBACK}:0", "--json"
         )
@@ -47,19 +50,23 @@ async def _play(seed: int, stage: Stage, output: Output) -> None:
         stage.act(f"Open the dashboard: {address}")
         stage.narrate(f"It shows what the gateway knows, as does: tapmesh night {venue.gateway}")
         for number in itertools.count(1):
-            await _Round(demo, courier, output, number).play()
+            await _Round(demo, courier, north, output, number).play()
             children.discard_output()
             stage.act(f"The story repeats until Ctrl-C. Dashboard: {address}")
 
 
-async def _open_venue(demo: CloneDemo) -> ChildProcess:
-    """Start every device, and return the courier after it has introduced the south to the gateway."""
-    await demo.start_readers()
-    peers: list[str] = []
+async def _north_only_options(demo: CloneDemo) -> list[str]:
+    """Return the options that confine a gateway or the office, which would link to any zone, to the north."""
+    options = ["--no-mdns"]
     for name in demo.event.readers_in(NORTH):
         ready = await demo.readers[name].expect(event("ready"), "it is ready")
-        peers += "--peer", f"{LOOPBACK}:{ready.fields['port']}"
-    await demo.start_gateway("--no-mdns", *peers)
+        options += "--peer", f"{LOOPBACK}:{ready.fields['port']}"
+    return options
+
+
+async def _open_venue(demo: CloneDemo, north: list[str]) -> ChildProcess:
+    """Start the gateway and the courier. Return the courier after it has introduced the south to the gateway."""
+    await demo.start_gateway(*north)
     demo.stage.narrate("North: Till, Bar A, Bar B and the gateway. South: Bar C and Bar D.")
     courier = await demo.start_courier()
     await demo.walk(courier, SOUTH)
@@ -74,6 +81,7 @@ class _Round:
 
     demo: CloneDemo
     courier: ChildProcess
+    north: list[str]
     output: Output
     number: int
 
@@ -94,7 +102,15 @@ class _Round:
         for image in (guest, original):
             await self.demo.tap("Till", image, "topup", _TOP_UP_MINOR)
         self.demo.stage.narrate("Sales in the north reach the ledger at once. The south soon shows as silent.")
-        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D", "Bar A", "Bar B")
+        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D")
+
+    async def _resolve_earlier_cases(self) -> None:
+        venue = self.demo.event
+        for case in json.loads(await run("cases", "list", "--dir", str(venue.gateway), "--json"))["cases"]:
+            if case["resolution"] is None:
+                options = ("--venue", str(venue.directory / "venue"), "--interface", LOOPBACK, *self.north)
+                await run("cases", "resolve", case["id"], "credit", "--keep", "Bar A", *options)
+                self.demo.stage.narrate("A manager resolves the previous case, and credits the guest.")
 
     async def _clone(self, original: Path, clone: Path) -> None:
         self._begin("clone", "2. A wristband is cloned")
@@ -106,7 +122,9 @@ class _Round:
     async def _walk(self, guest: Path) -> None:
         self._begin("walk", "3. The courier walks south, out of the gateway's sight")
         await self.demo.walk_until_detected(self.courier, SOUTH, "Bar C")
-        await self._sell(guest, "Bar B", "Bar D")
+        await self._sell(guest, "Bar B", "Bar D", "Bar A", "Bar C")
+        await self._resolve_earlier_cases()
+        await trio.sleep(3 * STEP_S)  # The north reports the courier's absence only with its next heartbeats.
 
     async def _catch(self, guest: Path, clone: Path) -> None:
         self._begin("return", "4. The courier returns, and the dashboard shows the clone")

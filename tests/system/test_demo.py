@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import Callable
@@ -10,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.chromium import Chromium
 
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
 DEMO_S_MAX = 240
@@ -67,6 +71,36 @@ def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
     assert "[Bar A]" not in done.stdout
     assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("rounds", "state"),
+    [pytest.param(1, "open", marks=pytest.mark.full), pytest.param(2, "credited", marks=pytest.mark.soak)],
+)
+def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, require_program, rounds, state):
+    without_pauses = "from mesh.demo import watch; watch.STEP_S = 0; from mesh.cli import main; main()"
+    command = [sys.executable, "-c", without_pauses, "demo", "--watch", "--json"]
+    with (
+        Chromium(require_program("chromium"), tmp_path) as browser,
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True) as demo,
+    ):
+        try:
+            events = map(json.loads, demo.stdout)
+            dashboard = next(events)
+            page = browser.open(dashboard["address"])
+            page.call("Page.bringToFront")
+            assert any(event == {"event": "caught", "round": rounds} for event in events), demo.stderr.read()
+            page.until("/Bar A[^]*Bar C|Bar C[^]*Bar A/.test(document.querySelector('.case').innerText)")
+            page.until(f"document.querySelector('#cases').innerText.includes('{state}')")
+            page.until("/south.*not linked to here/.test(document.querySelector('.map').textContent)")
+            page.until("/Courier/.test(document.querySelector('.map').textContent)")
+        finally:
+            os.killpg(demo.pid, signal.SIGINT)
+        assert (demo.communicate(timeout=DEMO_S_MAX)[1], demo.returncode) == (b"", 0)
+    with pytest.raises(ProcessLookupError):
+        os.killpg(demo.pid, 0)
+    assert not Path(dashboard["directory"]).exists()
 
 
 @pytest.mark.soak
