@@ -5,11 +5,12 @@ Elements that a viewer can open have an `id`, by which the browser keeps them op
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mesh.dashboard import sections
-from mesh.dashboard.text import amount, clock, count, name_list
+from mesh.dashboard.text import amount, count, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.views.night.report import NightReport, Problem, Severity
@@ -37,7 +38,8 @@ def _verdict(report: NightReport) -> Markup:
     shape, mark = _SIGNS[light]
     sign = tag("svg.sign", tag("path", stroke="none", d=shape), tag("path", fill="none", d=mark), viewBox="0 0 100 100")
     state = "complete" if report.is_complete else "provisional"
-    place = f"{report.venue}, night {report.night}: {state}, as seen by {report.observer.name}."
+    observer = report.observer.name + ("" if report.observer.is_running else ", which is not running")
+    place = f"{report.venue}, night {report.night}: {state}, as seen by {observer}."
     summary = tag("p", tag("b", " ".join(_summary(report))), " ", tag("span", place))
     return tag("header.band", sign, tag("h1", report.verdict), summary, id="verdict", data_light=light)
 
@@ -47,10 +49,6 @@ def _summary(report: NightReport) -> Iterator[str]:
         yield f"{count_states(report.devices)}."
     if missing_minor := sum(device.money.missing_minor for device in report.devices):
         yield f"At least {report.currency} {amount(report, missing_minor)} has not arrived here."
-    if not report.observer.is_running:
-        newest_ms = report.observer.newest_ms
-        since = "" if newest_ms is None else f"; its newest entry is from {clock(report, newest_ms)}"
-        yield f"{report.observer.name} is not running{since}."
 
 
 def _money(report: NightReport) -> Markup:
@@ -93,11 +91,13 @@ def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
 
 
 def _problem(report: NightReport, problem: Problem) -> Content:
-    before, subject, after = problem.text.partition(problem.subject) if problem.subject else (problem.text, "", "")
-    if problem.subject and not subject:
-        before, subject, after = "", problem.subject, f": {problem.text}"
     value = tag("data", amount(report, problem.amount_minor)) if problem.amount_minor else None
-    return tag("p.cause", before, tag("b", subject), after), tag("p.remedy", problem.remedy), value
+    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", problem.remedy), value
+
+
+def _emphasise(subject: str, text: str) -> Content:
+    found = re.search(rf"(?<!\w){re.escape(subject)}(?!\w)", text, re.IGNORECASE)
+    return text if found is None else (text[: found.start()], tag("b", found[0]), text[found.end() :])
 
 
 def _folded(report: NightReport, problems: Sequence[Problem]) -> Markup | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
-from mesh.dashboard.text import amount, clock, count, name_list
+from mesh.dashboard.text import amount, clock, count, name_list, natural_order
 from mesh.dashboard.zones import Zone, count_states, is_forwarding, lag_by_serial, lamp
 from mesh.views.night.report import Case, Courier, DeviceState, Drawer, Gateway, Loss, NightReport, SellingDevice
 from mesh.web.markup import Content, Markup, tag
@@ -111,7 +111,11 @@ def latency(report: NightReport) -> Markup:
         return section("latency", "Tap latency", note("No reader has reported its tap times yet."))
     percentiles = {"p50": taps.p50_ms, "p90": taps.p90_ms, "p99": taps.p99_ms, "p99.9": taps.p999_ms}
     rows = (
-        (tag("span", name), tag("progress", max=taps.p999_ms, value=ms), tag("data", f"{ms:,.0f} ms"))
+        (
+            tag("span", name),
+            tag("progress", max=taps.p999_ms, value=ms),
+            tag("data", f"{ms:,.{1 if ms < 10 else 0}f} ms"),
+        )
         for name, ms in percentiles.items()
     )
     footnote = note(f"{count(taps.taps, 'tap')}. The slowest reader is {taps.slowest_device}.")
@@ -164,7 +168,8 @@ def drawers(report: NightReport) -> Markup | None:
     def table(some: Sequence[Drawer]) -> Markup:
         return _table(("Drawer", "Expected", "Counted", "Difference"), map(row, some))
 
-    ordered = sorted(report.drawers, key=lambda drawer: (-abs(drawer.difference_minor or 0), drawer.z is not None))
+    by_name = sorted(report.drawers, key=lambda drawer: natural_order(drawer.device))
+    ordered = sorted(by_name, key=lambda drawer: (-abs(drawer.difference_minor or 0), drawer.z is not None))
     return section("drawers", f"Cash drawers, {report.currency}", _fold("drawers", ordered, table)) if ordered else None
 
 

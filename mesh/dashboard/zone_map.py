@@ -9,6 +9,8 @@ import math
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from heapq import nlargest
+from operator import attrgetter
 from typing import Final
 
 from mesh.dashboard.sections import note, section
@@ -27,6 +29,9 @@ _GRAPH_HEIGHT: Final = 100
 _GRAPH_MIDDLE: Final = _TITLE_HEIGHT + _GRAPH_HEIGHT / 2
 _LABEL_HEIGHT: Final = 20
 _LABELLED_NODES_MAX: Final = 8
+_RING_NODES_MAX: Final = 24
+_GRID_LINKS_MAX: Final = 5
+"""A larger zone is a grid, which shows only the links that lag most."""
 _COURIERS_MAX: Final = 2
 _LEGEND: Final = {"active": "active", "silent": "silent", "closing": "closed, not all in", "closed": "closed and in"}
 
@@ -48,6 +53,8 @@ class _Box:
     y: float
     width: float
     height: float
+    text_y: float
+    """The baseline of the first line below the devices."""
     nodes: Mapping[str, _Node]
     """By serial number, relative to the box."""
 
@@ -70,49 +77,57 @@ def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
 
 
 def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
-    y, width = _TOP, _WIDTH if len(zones) == 1 else _COLUMN_WIDTH
+    y: float = _TOP
+    width = _WIDTH if len(zones) == 1 else _COLUMN_WIDTH
     for index in range(0, len(zones), 2):
-        row = zones[index : index + 2]
-        courier_lines = max(min(len(zone.couriers), _COURIERS_MAX) * 2 for zone in row)
-        height = _TITLE_HEIGHT + _GRAPH_HEIGHT + (1 + courier_lines) * _LINE + _GAP
-        for column, zone in enumerate(row):
-            yield _Box(zone, column * (_WIDTH - width), y, width, height, dict(_place_nodes(zone, width)))
+        row = [(zone, _place_nodes(zone, width)) for zone in zones[index : index + 2]]
+        lowest = max((node.y + node.height for _, nodes in row for node in nodes.values()), default=0)
+        text_y = max(_TITLE_HEIGHT + _GRAPH_HEIGHT, lowest) + _LINE - 4
+        height = text_y + max(min(len(zone.couriers), _COURIERS_MAX) for zone, _ in row) * 2 * _LINE + 12
+        for column, (zone, nodes) in enumerate(row):
+            yield _Box(zone, column * (_WIDTH - width), y, width, height, text_y, nodes)
         y += height + _GAP
 
 
-def _place_nodes(zone: Zone, width: float) -> Iterator[tuple[str, _Node]]:
-    """Place a few devices as labels in one or two columns, and many as dots on a ring."""
+def _place_nodes(zone: Zone, width: float) -> dict[str, _Node]:
     members = {
         gateway.serial: (gateway.name, "gateway.active" if gateway.presence.is_active else "gateway.silent")
         for gateway in zone.gateways
     } | {device.serial: (device.name, lamp(device)) for device in zone.devices}
-    columns = 1 if len(members) <= 2 else 2
-    rows = math.ceil(len(members) / columns)
-    for index, (serial, (name, style)) in enumerate(members.items()):
-        if len(members) > _LABELLED_NODES_MAX:
-            angle, size = math.tau * index / len(members), max(4, min(14, 1.15 * width / len(members)))
-            x, y = (width / 2 - 18) * math.sin(angle), (12 - _GRAPH_HEIGHT / 2) * math.cos(angle)
-            yield serial, _Node(name, style, width / 2 + x, _GRAPH_MIDDLE + y, size, size)
-        else:
-            row, column = divmod(index, columns)
-            size = 0.8 * width if columns == 1 else 0.38 * width
-            x = width / 2 if columns == 1 else (8 + size / 2, width - 8 - size / 2)[column]
-            yield serial, _Node(name, style, x, _TITLE_HEIGHT + (row + 0.5) * _GRAPH_HEIGHT / rows, size, _LABEL_HEIGHT)
+    return {
+        serial: _Node(name, style, *_place(index, len(members), width))
+        for index, (serial, (name, style)) in enumerate(members.items())
+    }
+
+
+def _place(index: int, total: int, width: float) -> tuple[float, float, float, float]:
+    """Return a node's centre and size. A few nodes are labels in columns, more are dots on a ring, or on a grid."""
+    if total <= 2:
+        return width / 2, _TITLE_HEIGHT + (index + 0.5) * _GRAPH_HEIGHT / total, 0.8 * width, _LABEL_HEIGHT
+    if total <= _LABELLED_NODES_MAX:
+        (row, column), size = divmod(index, 2), 0.38 * width
+        y = _TITLE_HEIGHT + (row + 0.5) * _GRAPH_HEIGHT / math.ceil(total / 2)
+        return (8 + size / 2, width - 8 - size / 2)[column], y, size, _LABEL_HEIGHT
+    if total <= _RING_NODES_MAX:
+        angle, size = math.tau * index / total, min(14, 220 / total)
+        x, y = (width / 2 - 18) * math.sin(angle), (12 - _GRAPH_HEIGHT / 2) * math.cos(angle)
+        return width / 2 + x, _GRAPH_MIDDLE + y, size, size
+    row, column = divmod(index, int(width // _LINE) - 1)
+    return 18 + column * _LINE, _TITLE_HEIGHT + 12 + row * _LINE, 11, 11
 
 
 def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     nodes = box.nodes
     links = [link for link in report.links if link.first in nodes or link.second in nodes]
-    lines = (
-        _line(link.lag_entries, _curve(nodes[link.first], nodes[link.second], box.width / 2))
-        for link in links
-        if link.first in nodes and link.second in nodes
-    )
+    inner = [link for link in links if link.first in nodes and link.second in nodes]
+    if len(nodes) > _RING_NODES_MAX:
+        inner = nlargest(_GRID_LINKS_MAX, (link for link in inner if link.lag_entries), attrgetter("lag_entries"))
+    lines = (_line(link.lag_entries, _curve(nodes[link.first], nodes[link.second], box.width / 2)) for link in inner)
     silent = sum(node.style.endswith("silent") for node in nodes.values())
     lag = max((link.lag_entries for link in links), default=None)
     is_cut_off = bool(nodes) and reachable.isdisjoint(nodes)
     state = "not linked to here" if is_cut_off else "no link" if lag is None else f"lag {lag:,}" if lag else "in sync"
-    y = _TITLE_HEIGHT + _GRAPH_HEIGHT + _LINE - 4
+    y = box.text_y
     return tag(
         "g",
         tag("rect.zone.cut-off" if is_cut_off else "rect.zone", width=box.width, height=box.height, rx=8),
@@ -121,7 +136,7 @@ def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
         map(_node, nodes.values()),
         tag("text.warning" if lag and not is_cut_off else "text", state, x=10, y=y) if nodes else None,
         tag("text.warning", f"{silent} silent", x=box.width - 10, y=y, text_anchor="end") if silent else None,
-        _couriers(report, box, y + _LINE + 2),
+        _couriers(report, box),
         transform=f"translate({box.x} {box.y})",
     )
 
@@ -143,10 +158,10 @@ def _node(node: _Node) -> Markup:
     return tag(f"g.node.{node.style}", title, shape, label)
 
 
-def _couriers(report: NightReport, box: _Box, top: float) -> Iterator[Content]:
+def _couriers(report: NightReport, box: _Box) -> Iterator[Content]:
     """Draw the couriers that were seen last. The table of couriers has them all."""
     for index, courier in enumerate(box.zone.couriers[:_COURIERS_MAX]):
-        y, sources = top + 2 * index * _LINE, courier.carrying_from
+        y, sources = box.text_y + (2 * index + 1) * _LINE + 2, courier.carrying_from
         seen = "here now" if courier.is_connected else f"seen {clock(report, courier.seen_ms)}"
         load = f", carries {count(len(sources), 'bar')}" if sources else ""
         yield tag(

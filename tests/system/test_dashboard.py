@@ -131,7 +131,7 @@ def device(tmp_path):
 def test_the_command_follows_a_device_that_starts_and_closes(browser, device):
     with Program(COMMAND, device, "--listen", "127.0.0.1:0", "--json") as dashboard:
         page = open_page(browser, dashboard.until("ready")["address"])
-        page.until("document.querySelector('#verdict').innerText.includes('Bar <i> is not running')")
+        page.until("document.querySelector('#verdict').innerText.includes('Bar <i>, which is not running')")
         options = ("--dir", device, "--device", "none", "--interface", "127.0.0.1", "--json")
         with Program("reader.cli:reader", "run", *options) as reader:
             reader.until("ready")

@@ -2,6 +2,8 @@
 
 from dataclasses import fields, is_dataclass, replace
 from enum import Enum
+from itertools import combinations
+from math import dist
 from xml.etree import ElementTree
 
 import pytest
@@ -49,7 +51,7 @@ def test_only_a_complete_night_is_green(report, light):
 
 def test_a_stopped_observer_is_named_in_the_verdict():
     page = parse(replace(complete_night(), observer=Observer("Gate", "1", False, NOW_MS)))
-    assert "Gate is not running" in text_of(page, "verdict")
+    assert "Gate, which is not running" in text_of(page, "verdict")
 
 
 def test_many_problems_of_one_kind_do_not_displace_the_others():
@@ -70,6 +72,20 @@ def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
     assert all(part in text for part in ("lag 12", "2 silent", "Phone 7", "carries 2 bars", "no known uplink"))
     assert text.index("forest") < text.index("not linked to here") < text.index("main")
     assert text.count("not linked to here") == 1
+
+
+@pytest.mark.parametrize("count", [1, 2, 8, 9, 24, 25, 200])
+@pytest.mark.parametrize("zones", [1, 2])
+def test_devices_on_the_map_do_not_overlap_or_leave_their_zone(count, zones):
+    devices = tuple(bar(f"Bar {number}", f"zone {number % zones}") for number in range(count * zones))
+    page = parse(replace(troubled_night(), devices=devices, gateways=(), couriers=()))
+    box = next(group for group in page.iter("g") if group.get("transform"))
+    (_, _, width, height), *shapes = (
+        [float(rect.get(name, 0)) for name in ("x", "y", "width", "height")] for rect in box.iter("rect")
+    )
+    assert len(shapes) == count
+    assert all(0 < x < width - w and 0 < y < height - h for x, y, w, h in shapes)
+    assert all(dist(one[:2], other[:2]) >= one[3] for one, other in combinations(shapes, 2))
 
 
 def test_a_device_that_knows_nothing_has_a_page():
