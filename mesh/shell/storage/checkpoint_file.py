@@ -136,16 +136,16 @@ class CheckpointFile:
         raise self._unreadable()
 
     def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
-        """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe."""
+        """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe.
+
+        Checksums are not verified again, so this is for a process that has just opened the file.
+        """
         count = 0
-        with suppress(StorageError, TypeError):
-            query = "SELECT number, key, checksum, value FROM item WHERE name = ?"
-            rows: Iterator[Any] = self._open_reader().read(query, (table,))
-            for number, key, checksum, value in rows:
-                if checksum != _checksum(number, table, key, value):
-                    break
+        with suppress(StorageError):
+            rows: Iterator[Any] = self._open_reader().read("SELECT key, value FROM item WHERE name = ?", (table,))
+            for row in rows:
                 count += 1
-                yield key, value
+                yield row
         if count != len(self.keys(table)):
             raise self._unreadable()
 

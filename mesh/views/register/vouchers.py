@@ -95,5 +95,6 @@ class VouchersView:
 
     def used_twice(self) -> dict[bytes, list[Redemption]]:
         """Return the redemptions of each voucher that paid for more than one sale."""
-        redemptions = {number: self.uses(number) for number in sorted(self._tenders)}
+        numbers = sorted(number for number, tenders in self._tenders.items() if len(tenders) > 1)
+        redemptions = {number: self.uses(number) for number in numbers}
         return {number: uses for number, uses in redemptions.items() if len(uses) > 1}

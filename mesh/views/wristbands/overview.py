@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from functools import lru_cache
-from operator import mul
+from itertools import compress
 from typing import Any, Final, NamedTuple
 
 from mesh.core.kinds import Operation
@@ -19,15 +19,14 @@ from mesh.views.tables import Tables
 from mesh.views.wristbands.packed_transactions import PACKED
 from mesh.views.wristbands.state import WristbandState
 
-_FIELDS: Final = "16x 16s 16x I 4x i B 13x Q 21x"
-"""The tap id, log number, amount and operation in `PACKED`, and the written record's seq and balance as one number."""
+_FIELDS: Final = "16x 16s 24x i 14x Q 21x"
+"""The tap id and amount in `PACKED`, and the written record's seq and balance as one number."""
 assert struct.calcsize(">" + _FIELDS) == PACKED.size
-_SIGNS: Final = {
-    int(operation): 1 if operation in CREDITS else -1
-    for operation in Operation
-    if operation not in {Operation.VOID, Operation.REISSUE}
-}
+_OPERATIONS: Final = slice(60, None, PACKED.size)
+_IS_CREDIT: Final = bytes(operation in CREDITS for operation in range(256))
+_INDEPENDENT: Final = bytes(set(Operation) - {Operation.VOID, Operation.REISSUE})
 """The operations whose validity depends on no other tap."""
+_SALE, _VOID = int(Operation.SALE), int(Operation.VOID)
 
 
 class WristbandOverview(NamedTuple):
@@ -46,20 +45,18 @@ def scan_wristbands(tables: Tables, trust: TrustView) -> WristbandOverview:
         for log_id, number in state.log_numbers.items()
         if trust.is_revoked(log_id) or trust.contested_from(log_id) is not None
     }
-    plain_minor, others, sign_of = 0, [], _SIGNS.__getitem__
+    plain_minor, others = 0, []
     for card, packed in state.packed.scan():
-        count = len(packed) // PACKED.size
-        fields = _unpacker(count)(packed)
-        try:
-            balance_minor = sum(map(mul, fields[2::5], map(sign_of, fields[3::5])))
-        except KeyError:
-            balance_minor = -1
+        operations = packed[_OPERATIONS]
+        fields = _unpacker(len(operations))(packed)
+        amounts = fields[1::3]
+        balance_minor = 2 * sum(compress(amounts, operations.translate(_IS_CREDIT))) - sum(amounts)
         if (
-            balance_minor >= 0
-            and divmod(max(fields[4::5]), 1 << 32) == (count, balance_minor)
+            divmod(max(fields[2::3]), 1 << 32) == (len(operations), balance_minor)
             and card not in flagged
-            and aborted.isdisjoint(fields[::5])
-            and (not doubtful or doubtful.keys().isdisjoint(fields[1::5]) or _is_trusted(packed, doubtful, trust))
+            and aborted.isdisjoint(fields[::3])
+            and (not operations.translate(None, _INDEPENDENT) or _has_only_valid_voids(packed, state))
+            and (not doubtful or _is_trusted(packed, doubtful, trust))
         ):
             plain_minor += balance_minor
         else:
@@ -72,8 +69,21 @@ def _unpacker(count: int) -> Callable[[bytes], tuple[Any, ...]]:
     return struct.Struct(">" + _FIELDS * count).unpack
 
 
+def _has_only_valid_voids(packed: bytes, state: WristbandState) -> bool:
+    """Return True if there is no reissue, and each void is the only one of an earlier sale in its log, and fits it."""
+    sales: dict[tuple[int, bytes], int] = {}
+    for _, tap_id, entry_id, log, _, amount_minor, operation, _ in PACKED.iter_unpack(packed):
+        if operation == _SALE:
+            sales[log, tap_id] = amount_minor
+        elif operation not in _INDEPENDENT and (
+            operation != _VOID or amount_minor > sales.pop((log, state.voided[entry_id]), -1)
+        ):
+            return False
+    return True
+
+
 def _is_trusted(packed: bytes, doubtful: dict[int, bytes], trust: TrustView) -> bool:
     return all(
         log not in doubtful or trust.counts(doubtful[log], seq, entry_id)
-        for _, _, entry_id, log, seq, *_ in PACKED.iter_unpack(packed)
+        for _, _, entry_id, log, seq, _, _, _ in PACKED.iter_unpack(packed)
     )
