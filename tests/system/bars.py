@@ -197,14 +197,14 @@ def stop(bars: Iterable[Bar]) -> None:
 def stored_logs(bar: Bar) -> dict[str, list[str]]:
     """Return each stored log's entries in hexadecimal, by log id.
 
-    CLOSE, END and LATENCY entries are omitted: a reader writes them on shutdown, when its peers may be gone.
+    CLOSE, END and telemetry entries are omitted: a reader writes them until it shuts down, when its peers may be gone.
     """
     stores = inspect_directory(bar.directory)
     logs = {
         log.log_id.hex(): [
             seen.data.hex()
             for seen in stores.entries(log)
-            if seen.entry is None or seen.entry.kind not in {Kind.CLOSE, Kind.END, Kind.LATENCY}
+            if seen.entry is None or seen.entry.kind not in {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT}
         ]
         for log in stores.logs()
     }

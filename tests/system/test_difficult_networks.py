@@ -9,7 +9,7 @@ import pytest
 from mesh.core.kinds import Role
 from tests.system.commands import NODE
 from tests.system.lan import INTERFACE
-from tests.system.processes import Enrolled, aborts, own_venue, until_linked, until_note, until_stored
+from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, until_linked, until_note, until_stored
 
 pytestmark = pytest.mark.full
 
@@ -27,7 +27,7 @@ def start(place, venue, tmp_path):
             device = Enrolled(venue, tmp_path, host.name, role)
             if entries:
                 device.append(*aborts(entries - 1))
-            arguments = ("run", "--dir", device.directory, "--zone", zone, "--json", *options)
+            arguments = ("run", "--dir", device.directory, "--zone", zone, "--json", NO_HEARTBEATS, *options)
             return stack.enter_context(host.program(NODE, *arguments))
 
         yield start_node

@@ -125,6 +125,8 @@ class Device:
         self.neighbours = Neighbours(identity.certificate)
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
+        self._reported_in_sync: set[int] = set()
+        """The links that need no further notice of being in sync, because only telemetry has been added since."""
         self._own_reader = own_reader
         self._own_limiter = trio.CapacityLimiter(1)
         self._logs = OwnLogs(identity, own, [], surroundings)
@@ -259,6 +261,7 @@ class Device:
         self.post(events.LinkDown(link))
         if link not in self._connected_peers:
             return False
+        self._reported_in_sync.discard(link)
         peer, _ = self._connected_peers.pop(link)
         self.neighbours.on_link_ended(peer, trio.current_time(), has_failed=has_failed)
         self.notify(notices.PeerDisconnected(peer, reason))
@@ -307,7 +310,9 @@ class Device:
             case events.InSync(link):
                 peer, since = self._connected_peers[link]
                 self.neighbours.on_in_sync(peer)
-                self.notify(notices.PeerInSync(peer, trio.current_time() - since))
+                if link not in self._reported_in_sync:
+                    self._reported_in_sync.add(link)
+                    self.notify(notices.PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
                     self.links.on_in_sync(link)
 
@@ -323,6 +328,8 @@ class Device:
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
         batch = accepted.run
+        if accepted.genesis.lane is not Lane.TELEMETRY:
+            self._reported_in_sync.clear()
         if not accepted.on_disk:
             self._queue_write(batch.log_id, deferred_write(accepted, batch.packed()), sum(map(len, batch.entries)))
             if batch.log_id not in self.own_logs and not accepted.signatures_verified:

@@ -8,6 +8,7 @@ import trio
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.end import EndBody
 from mesh.entries.heartbeat import ContactType, UplinkState
+from mesh.replication.events import InSync, PeerReady
 from mesh.shell.devices.device import open_device
 from mesh.shell.service.heartbeats import HeartbeatWriter
 from tests.checkpointed import run_virtually, runtime
@@ -69,5 +70,20 @@ def test_heartbeats_do_not_reopen_a_closed_bar(tmp_path):
         async with beating(directory) as replica:
             await trio.sleep(30)
             assert replica.views.ends.ended(replica.trust.counts)
+
+    run_virtually(scenario)
+
+
+def test_heartbeats_do_not_repeat_the_notice_that_a_peer_is_in_sync(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            notices = device.subscribe()
+            device._apply_effect(PeerReady(1, PEER.certificate))
+            counts = []
+            for lane in (Lane.CONTROL, Lane.TELEMETRY, Lane.MONEY):
+                await device.open_lane(lane)
+                device._apply_effect(InSync(1))
+                counts.append(notices.statistics().current_buffer_used)
+            assert counts == [2, 2, 3]
 
     run_virtually(scenario)
