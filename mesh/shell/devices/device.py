@@ -125,10 +125,8 @@ class Device:
         self.neighbours = Neighbours(identity.certificate)
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
-        self._reported_in_sync: set[int] = set()
-        """The links that need no further notice of being in sync, because only telemetry has been added since."""
-        self._own_reader = own_reader
-        self._own_limiter = trio.CapacityLimiter(1)
+        self._reported_in_sync: set[int] = set()  # Links that were in sync, with only telemetry added since.
+        self._own_reader, self._own_limiter = own_reader, trio.CapacityLimiter(1)
         self._logs = OwnLogs(identity, own, [], surroundings)
         self._own_writers = trio.CapacityLimiter(1)
         self.prover = Prover(
