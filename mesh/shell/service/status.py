@@ -333,7 +333,7 @@ def _open_bars(views: DeviceViews, own: int, peers: Iterable[PeerProgress] | Non
             "linked": device.serial in (linked or ()),
             "active": evidence.is_active,
             "heard_ms": evidence.heard_ms,
-            "silent_s": None if evidence.heard_ms is None else (now_ms - evidence.heard_ms) // 1000,
+            "silent_s": None if evidence.heard_ms is None else max(0, now_ms - evidence.heard_ms) // 1000,
         }
         for device, evidence in others[:STATUS_UNFINISHED_MAX]
     ]

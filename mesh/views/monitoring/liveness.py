@@ -41,8 +41,11 @@ class _Sign(NamedTuple):
 class DeviceLiveness:
     is_active: bool
     heard_ms: int | None
+    """None if it was never heard. If no time is plausible, this is what its own clock claims."""
     last_peer: tuple[DeviceCertificate, int] | None
     """The last device that was linked to it, and when."""
+    has_wrong_clock: bool = False
+    """True if it may be running although it is not active, because its timestamps could not be used."""
 
 
 class Liveness:
@@ -75,7 +78,10 @@ class Liveness:
         self._serials = {key_id(device.log_key): device.serial for device in views.devices.all()}
         self._signs: defaultdict[int, list[_Sign]] = defaultdict(list)
         self._add_heartbeats()
+        self._claims_ms: dict[int, int] = {}
         for serial, stamp_ms in stamps:
+            claim_ms = stamp_ms - self.skew_ms(serial) + self._own_skew_ms
+            self._claims_ms[serial] = max(claim_ms, self._claims_ms.get(serial, claim_ms))
             promise_s = self.newest[serial].newest.next_s if serial in self.newest else DEFAULT_PROMISE_S
             self._add(serial, stamp_ms - self.skew_ms(serial), promise_s)
         for serial, poll_ms in polls:  # An uplink polls every second, so a longer pause is the loss of a link.
@@ -87,17 +93,20 @@ class Liveness:
                 self._signs[serial].append(_Sign(now_ms + 1, False, 0, views.devices.by_serial(observer)))
 
     def of(self, serial: int) -> DeviceLiveness:
-        signs = self._signs.get(serial, ())
+        signs, claim_ms = self._signs.get(serial, ()), self._claims_ms.get(serial)
+        has_wrong_clock = claim_ms is not None and not self._is_plausible(claim_ms)
         if not signs:
-            return DeviceLiveness(False, None, None)
+            return DeviceLiveness(False, claim_ms, None, has_wrong_clock)
         lost_ms = max((sign.time_ms for sign in signs if sign.is_loss), default=-1)
         valid = (sign for sign in signs if sign.time_ms > lost_ms or sign.is_loss)
         due_ms = max(sign.time_ms + 1000 * sign.promise_s for sign in valid)
         witnessed = [(sign.witness, min(self._now_ms, sign.time_ms)) for sign in signs if sign.witness is not None]
+        is_active = serial != self._stopped and self._now_ms <= due_ms + GRACE_MS
         return DeviceLiveness(
-            is_active=serial != self._stopped and self._now_ms <= due_ms + GRACE_MS,
+            is_active=is_active,
             heard_ms=min(self._now_ms, max(sign.time_ms for sign in signs)),
             last_peer=max(witnessed, key=lambda contact: (contact[1], contact[0].name), default=None),
+            has_wrong_clock=has_wrong_clock and not is_active,
         )
 
     def serial_of(self, peer: bytes) -> int | None:

@@ -13,12 +13,13 @@ from mesh.entries.heartbeat import ContactType
 from mesh.entries.latency_body import Distribution
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.views.device_views import DeviceViews
-from mesh.views.monitoring.liveness import Liveness
+from mesh.views.monitoring.liveness import DeviceLiveness, Liveness
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
 
 LiveStatus: TypeAlias = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
+CLOCK_SKEW_MS_MAX: Final = 5 * 60_000
 _VISIT_MS: Final = 60_000
 """A peer's report from this soon after a phone's visit probably came with that phone, which is the real contact."""
 
@@ -33,8 +34,8 @@ class PresenceSection:
     latency: TapLatency | None
     newest_ms: int | None
     """The last time that another device was heard."""
-    clock_skews_ms: Mapping[int, int | None]
-    """By serial: how far a device's clock is ahead; None if it is wrong by an unknown amount."""
+    wrong_clocks: tuple[str, ...]
+    """The names of the devices whose clocks disagree with the others."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -52,10 +53,8 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     liveness = Liveness(views, own, now_ms, linked, stamps, [(int(one["serial"]), one["unix_ms"]) for one in contacts])
     visits = sorted(_phone_visits(views, liveness))
     zones, last_visits = _zones(liveness, live), {visit.serial: visit for visit in visits}
-    devices = {
-        device.serial: _presence(liveness, device.serial, zones.get(device.serial), last_visits.get(device.serial))
-        for device in (holdings.certificate, *views.devices.all())
-    }
+    evidence = {device.serial: liveness.of(device.serial) for device in (holdings.certificate, *views.devices.all())}
+    devices = {serial: _presence(one, zones.get(serial), last_visits.get(serial)) for serial, one in evidence.items()}
     in_use = [device for device in views.devices.all() if device.serial not in views.trust.revocations]
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
@@ -65,17 +64,17 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
         links=links,
         couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
         latency=_tap_latency(views),
-        newest_ms=max((ms for ms in heard if ms is not None), default=None),
-        clock_skews_ms={
-            serial: None if devices[serial].heard_ms is None else liveness.skew_ms(serial)
-            for serial, _ in stamps
-            if serial in liveness.newest
-        },
+        newest_ms=max((ms for ms in heard if ms is not None and ms <= now_ms), default=None),
+        wrong_clocks=tuple(
+            device.name
+            for device in in_use
+            if evidence[device.serial].has_wrong_clock
+            or (evidence[device.serial].is_active and abs(liveness.skew_ms(device.serial)) > CLOCK_SKEW_MS_MAX)
+        ),
     )
 
 
-def _presence(liveness: Liveness, serial: int, zone: str | None, visit: _Visit | None) -> Presence:
-    evidence = liveness.of(serial)
+def _presence(evidence: DeviceLiveness, zone: str | None, visit: _Visit | None) -> Presence:
     reached_by = (
         None if evidence.last_peer is None else Contact(evidence.last_peer[0].name, False, evidence.last_peer[1])
     )

@@ -14,7 +14,6 @@ from mesh.views.night.presence import LiveStatus, PresenceSection
 from mesh.views.night.report import Gateway, Problem, Severity
 from mesh.views.night.wording import Wording
 
-CLOCK_SKEW_MS_MAX: Final = 5 * 60_000
 _NAMES_MAX: Final = 3
 
 
@@ -22,10 +21,11 @@ def presence_problems(
     holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
 ) -> list[Problem]:
     """Return the problems of a night. Once it `is_complete`, devices may be switched off."""
-    problems = [*_clones(holdings), *_clock_problems(holdings, section)]
+    problems = list(_clones(holdings))
     if not is_complete:
         observer = _observer_problem(holdings, section, live, wording)
         problems += [*filter(None, [observer]), *_gateway_problems(holdings, section.gateways, wording)]
+        problems += _clock_problems(section.wrong_clocks)
     return problems
 
 
@@ -81,13 +81,7 @@ def _clones(holdings: Holdings) -> Iterator[Problem]:
             yield Problem("runs_twice", Severity.WARNING, bar.device.name, text, remedy)
 
 
-def _clock_problems(holdings: Holdings, section: PresenceSection) -> Iterator[Problem]:
-    names = [
-        device.name
-        for device in holdings.views.devices.all()
-        if (skew_ms := section.clock_skews_ms.get(device.serial, 0)) is None
-        or (abs(skew_ms) > CLOCK_SKEW_MS_MAX and section.devices[device.serial].is_active)
-    ]
+def _clock_problems(names: Sequence[str]) -> Iterator[Problem]:
     if names:
         listed = ", ".join(names[:_NAMES_MAX]) + (f" and {len(names) - _NAMES_MAX} more" if names[_NAMES_MAX:] else "")
         text = f"The time on {listed} differs from that of the other devices. No money is affected."

@@ -161,7 +161,7 @@ def test_isolated_bar_with_a_wrong_clock_proves_nothing(error_s):
     site = Site(clocks={"bar A": error_s})
     site.beat(A, 0, knows_skew=False)
     presence = site.section(5).devices[serial(A)]
-    assert (presence.is_active, presence.heard_ms) == (False, None)
+    assert (presence.is_active, presence.heard_ms) == (False, at(error_s))
     assert ("wrong_clock", "bar A", Severity.WARNING) in site.problems(5, None)
 
 
