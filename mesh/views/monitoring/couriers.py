@@ -48,7 +48,7 @@ class PickupsView:
             cached=True,
         )
 
-    def fold(self, body: bytes, time_ms: int, author: int) -> None:
+    def fold(self, body: bytes, time_ms: int, author: int | None = None) -> None:
         """Add an entry of the device with the serial `author`. A malformed one is ignored."""
         try:
             pickup = decode_pickup(body)
@@ -56,7 +56,8 @@ class PickupsView:
             return
         phone = self._phones.edit(pickup.phone, _Phone)
         phone.latest_ms = max(phone.latest_ms, time_ms)
-        phone.places[author] = max(time_ms, phone.places.get(author, 0))
+        if author is not None:
+            phone.places[author] = max(time_ms, phone.places.get(author, 0))
         for log_id, seq in pickup.logs:
             pickups = phone.logs.setdefault(log_id, {})
             pickups[seq] = min(time_ms, pickups.get(seq, time_ms))

@@ -41,10 +41,10 @@ def test_view_survives_a_restart_and_forgets_the_phone_seen_longest_ago():
     tables, log_id = Tables(), bytes(16)
     view = PickupsView(tables)
     for number in range(CARRYING_PHONES_MAX):
-        view.fold(encode_pickup(Pickup(number.to_bytes(8), ((log_id, 3),))), 1000 + number, 1)
+        view.fold(encode_pickup(Pickup(number.to_bytes(8), ((log_id, 3),))), 1000 + number)
     view = PickupsView(save(tables))
-    view.fold(encode_pickup(Pickup(PHONE, ((log_id, 9),))), 5000, 1)
-    view.fold(encode_pickup(Pickup(b"newphone", ((log_id, 3),))), 6000, 1)
+    view.fold(encode_pickup(Pickup(PHONE, ((log_id, 9),))), 5000)
+    view.fold(encode_pickup(Pickup(b"newphone", ((log_id, 3),))), 6000)
     carrying = view.carrying(unsettled)
     assert carrying[0] == PhoneInTransit(PHONE, 1000, ((log_id, 9),))
     assert len(carrying) == CARRYING_PHONES_MAX and (1).to_bytes(8) not in {load.phone for load in carrying}
