@@ -23,7 +23,7 @@ from mesh.views.night.registers import MoneyLog
 from mesh.views.night.wristbands import TapReader, unexplained_reads
 from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
 
-WRISTBANDS_MAX: Final = 2000
+WRISTBANDS_MAX: Final = 1000
 """The most wristbands whose gaps are examined. Each takes a signature check, and fewer still give a lower bound."""
 
 
@@ -63,7 +63,7 @@ def find_missing_money(
         for tap in stopped.unfinished
     }
     writers = _Writers(holdings)
-    for card in cards[:WRISTBANDS_MAX]:
+    for card in sorted(cards)[:WRISTBANDS_MAX]:
         for writer, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
             found = missing[writer.serial]
             if not is_single:

@@ -29,20 +29,23 @@ class AttributedLoss(NamedTuple):
 class WristbandFindings:
     balance_minor: int
     """The sum of the positive balances, which the venue owes to its guests."""
+    with_gaps: list[bytes]
+    """The wristbands with a tap that read a record which no stored tap wrote."""
     losses: list[AttributedLoss] = field(default_factory=list)
     unposted: defaultdict[bytes, dict[bytes, int]] = field(default_factory=lambda: defaultdict(dict))
     """The seqs of the aborted, repeated and unfounded taps, by log id and entry id prefix."""
-    with_gaps: list[bytes] = field(default_factory=list)
-    """The wristbands with a tap that read a record which no stored tap wrote."""
 
 
 class TapReader:
-    """Reads the entries behind the transactions of the wristband view."""
+    """Looks up the logs and entries behind the transactions of the wristband view."""
 
     def __init__(self, holdings: Holdings) -> None:
         self._holdings = holdings
         self.log_ids = holdings.views.cards.log_ids()
         self.tap = cache(self._read)
+
+    def is_revoked(self, log: int) -> bool:
+        return self._holdings.views.trust.is_revoked(self.log_ids[log])
 
     def record_consumed(self, txn: Transaction) -> bytes:
         return record_consumed(self.tap(txn), txn)
@@ -58,7 +61,7 @@ class TapReader:
 def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindings:
     views, log_ids = holdings.views, reader.log_ids
     overview = scan_wristbands(views.tables, views.trust)
-    findings = WristbandFindings(overview.plain_minor)
+    findings = WristbandFindings(overview.plain_minor, overview.plain_with_gaps)
     for card in overview.others:
         account = views.cards.account(card)
         transactions = (*account.counted, *account.uncounted)
@@ -69,12 +72,9 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
                 findings.unposted[log_ids[txn.log]][txn.entry_id] = txn.seq
         if any(unexplained_reads(transactions)):
             findings.with_gaps.append(card)
-        is_waiting = account.balance_minor < 0 and has_gaps(
-            transactions, views.cards.given_up_by, reader.record_consumed
-        )
-        for loss in explain_losses(
-            account, in_suspense, lambda log: views.trust.is_revoked(log_ids[log]), has_gaps=is_waiting
-        ):
+        is_overdrawn = account.balance_minor < 0
+        is_waiting = is_overdrawn and has_gaps(transactions, views.cards.given_up_by, reader.record_consumed)
+        for loss in explain_losses(account, in_suspense, reader.is_revoked, has_gaps=is_waiting):
             devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)
             findings.losses.append(AttributedLoss(card, loss, devices))
     return findings

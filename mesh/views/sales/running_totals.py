@@ -30,7 +30,8 @@ from mesh.entries.till import TillAction, decode_till
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.sales.journal import tap_postings, till_postings
-from mesh.views.sales.postings import Posting, SalesAccount, sale_postings
+from mesh.views.sales.postings import Posting, SalesAccount, rounding_postings
+from mesh.views.sales.sale_reader import read_sale
 from mesh.views.tables import Table, Tables
 
 RUN_ENTRIES: Final = 64
@@ -103,9 +104,10 @@ def read_movements(entries: Iterable[Fields], genesis: Genesis, root: VenueRoot)
                     yield seq, _tap_totals(operation, amount_minor, supplement), (), None
             elif kind == _SALE:
                 if supplement is not None or _OTHER_TENDER.search(body):
-                    sale = SALE.read_valid(body, genesis, root)
-                    postings = sale_postings(sale, 0 if supplement is None else supplement.rounding_minor)
-                    yield seq, _receipt_totals(postings), (sale.nonce,), None
+                    SALE.read_valid(body, genesis, root)
+                    _, nonce, _, _, _, postings, _ = read_sale(body)
+                    rounding = rounding_postings(0 if supplement is None else supplement.rounding_minor)
+                    yield seq, _receipt_totals(postings + rounding), (nonce,), None
             elif kind == _TILL:
                 yield _till_movement(seq, body, supplement)
             elif kind == _SUPPLEMENT:

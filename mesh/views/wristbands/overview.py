@@ -1,7 +1,7 @@
 """One fast pass over all wristbands, which finds the few whose accounts have to be computed.
 
-A wristband is *plain* if all its taps are valid, and its newest record agrees with their number and their sum. Its
-balance is then that of the record, and it has no gap, no loss and nothing in suspense.
+A wristband is *plain* if all its taps are valid, and their sum is not negative. That sum is its balance, and it has no
+loss and nothing in suspense. Its history has a gap if its newest record disagrees with the number or sum of its taps.
 """
 
 from __future__ import annotations
@@ -32,8 +32,9 @@ _SALE, _VOID = int(Operation.SALE), int(Operation.VOID)
 class WristbandOverview(NamedTuple):
     plain_minor: int
     """The sum of the balances of the plain wristbands."""
+    plain_with_gaps: list[bytes]
     others: list[bytes]
-    """The ids of the other wristbands, sorted."""
+    """The wristbands that are not plain."""
 
 
 def scan_wristbands(tables: Tables, trust: TrustView) -> WristbandOverview:
@@ -45,23 +46,25 @@ def scan_wristbands(tables: Tables, trust: TrustView) -> WristbandOverview:
         for log_id, number in state.log_numbers.items()
         if trust.is_revoked(log_id) or trust.contested_from(log_id) is not None
     }
-    plain_minor, others = 0, []
+    plain_minor, with_gaps, others = 0, [], []
     for card, packed in state.packed.scan():
         operations = packed[_OPERATIONS]
         fields = _unpacker(len(operations))(packed)
         amounts = fields[1::3]
         balance_minor = 2 * sum(compress(amounts, operations.translate(_IS_CREDIT))) - sum(amounts)
         if (
-            divmod(max(fields[2::3]), 1 << 32) == (len(operations), balance_minor)
+            balance_minor >= 0
             and card not in flagged
             and aborted.isdisjoint(fields[::3])
             and (not operations.translate(None, _INDEPENDENT) or _has_only_valid_voids(packed, state))
             and (not doubtful or _is_trusted(packed, doubtful, trust))
         ):
             plain_minor += balance_minor
+            if divmod(max(fields[2::3]), 1 << 32) != (len(operations), balance_minor):
+                with_gaps.append(card)
         else:
             others.append(card)
-    return WristbandOverview(plain_minor, sorted(others))
+    return WristbandOverview(plain_minor, with_gaps, others)
 
 
 @lru_cache(maxsize=64)
