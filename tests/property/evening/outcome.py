@@ -60,7 +60,10 @@ class Outcome:
         path = self.ledger / "export.csv"
         path.unlink(missing_ok=True)
         tapmesh(*arguments, path)
-        return list(csv.DictReader(StringIO(path.read_text(encoding="utf-8-sig"))))
+        rows = list(csv.DictReader(StringIO(path.read_text(encoding="utf-8-sig"))))
+        for row in rows:  # The evening ends with its registers still open.
+            assert row.pop("provisional").startswith("waiting for ")
+        return rows
 
 
 def tapmesh(*arguments):
