@@ -1,10 +1,12 @@
 """Recompute an event's accounts from its signed logs. This independent audit imports nothing of tapmesh.
 
+    python experiments/016_reckoning/run.py venue.pem night-1.zip
     python experiments/016_reckoning/run.py [--rules=1] venue.pem entries.hex [...]
 
-`venue.pem` is the venue's root certificate. The other files have one hexadecimal entry per line, as printed by `tapmesh
-log show --raw`. Entries may be unordered, incomplete or duplicated; only their signatures are trusted. Pass --rules=1
-if `tapmesh venue show` reports that version of the money rules. Amounts are in the currency's minor unit.
+`venue.pem` is the venue's root certificate, and `night-1.zip` an archive from `tapmesh night close`. Other files have
+one hexadecimal entry per line, as printed by `tapmesh log show --raw`. Entries may be unordered, incomplete or
+duplicated; only their signatures are trusted. Without an archive, pass --rules=1 if `tapmesh venue show` reports that
+version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md and settlement.md. Start reading at
 `audit`. `sales_audit.py` implements sales.md.
@@ -14,6 +16,7 @@ from __future__ import annotations
 
 import json
 import sys
+import zipfile
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
@@ -375,18 +378,29 @@ class Aborts:
         )
 
 
-def audit(root: bytes, data: Iterable[bytes], rules: int = 2) -> Ledger:
-    """Compute the accounts from a root certificate (PEM), raw entries and the venue's version of the money rules."""
+def parse_root(root: bytes) -> bytes:
     public_key = x509.load_pem_x509_certificate(root).public_key()
     if not isinstance(public_key, Ed25519PublicKey):
         raise ValueError("the root's key is not Ed25519")
-    root_key = public_key.public_bytes_raw()
+    return public_key.public_bytes_raw()
+
+
+def audit(root: bytes, data: Iterable[bytes], rules: int = 2, withheld: Iterable[Entry] = ()) -> Ledger:
+    """Compute the accounts from a root certificate (PEM), raw entries and the venue's version of the money rules.
+
+    `withheld` are an archive's placeholders for control entries with secrets. They only link their chains.
+    """
+    root_key = parse_root(root)
     logs = read_logs(root_key, data)
+    signed = sum(len(log.entries) for log in logs.values())
+    for entry in withheld:
+        if (log := logs.get(entry.log)) and log.lane == CONTROL:
+            log.entries = sorted([*log.entries, entry], key=lambda entry: -entry.seq)
     trusted, revoked = find_trusted(logs, root_key)
     aborts = Aborts(logs, trusted)
     taps = [tap for _, tap in parse_valid(parse_tap, select_entries(logs, MONEY, TAP))]
     ledger = Ledger(
-        entries=sum(len(log.entries) for log in logs.values()),
+        entries=signed,
         missing=sum(1 + log.entries[0].seq - len({entry.seq for entry in log.entries}) for log in logs.values()),
     )
     unaborted = [tap for tap in taps if not aborts.is_aborted(tap.entry, tap.log, tap.id)]
@@ -587,11 +601,39 @@ def parse_register_entry(entry: Entry, log: Log, names: dict[bytes, dict[int, st
 # -- Command line ---------------------------------------------------------------------------------------------------
 
 
+def read_archive(path: Path, root_key: bytes) -> tuple[set[bytes], list[Entry], int]:
+    """Check an archive's signature (archive.md), and return its entries, withheld entries and rules version."""
+    with zipfile.ZipFile(path) as archive:
+        try:
+            _, certificate, signature = archive.comment.decode().split("\n")
+            signer = parse_certificate(bytes.fromhex(certificate), root_key)
+            digest = sha256(memoryview(path.read_bytes())[: -len(signature)]).digest()
+            require(is_signed(signer.key, b"tapmesh/archive/1" + digest, bytes.fromhex(signature)))
+        except ValueError as error:
+            raise ValueError(f"{path} has no valid signature by a device of this venue") from error
+        manifest = json.loads(archive.read("manifest.json"))
+        lines = (line for name in archive.namelist() if name.startswith("logs/") for line in archive.read(name).split())
+        entries = {bytes.fromhex(line.decode()) for line in lines}
+    withheld = []
+    for one in manifest["withheld"]:
+        identifier, log, prev = (bytes.fromhex(one[key]) for key in ("id", "log_id", "prev"))
+        withheld.append(Entry(identifier, log, one["seq"], prev, one["time_ms"], -1, b"", b""))
+    return entries, withheld, manifest["settings"]["rules"]
+
+
 def main(root_path: str, entry_paths: list[str], rules: int) -> int:
+    entries, withheld = set[bytes](), set[Entry]()
     try:
-        entries = {bytes.fromhex(line) for path in entry_paths for line in Path(path).read_text().split()}
-        ledger = audit(Path(root_path).read_bytes(), entries, rules)
-    except (OSError, ValueError) as error:
+        root = Path(root_path).read_bytes()
+        for path in map(Path, entry_paths):
+            if zipfile.is_zipfile(path):
+                archived, placeholders, rules = read_archive(path, parse_root(root))
+                entries |= archived
+                withheld.update(placeholders)
+            else:
+                entries.update(map(bytes.fromhex, path.read_text().split()))
+        ledger = audit(root, entries, rules, withheld)
+    except (OSError, ValueError, KeyError, zipfile.BadZipFile) as error:
         print(f"the audit failed: {error}", file=sys.stderr)
         return 1
     devices = defaultdict[str, Counter[str]](Counter)

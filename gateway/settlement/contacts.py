@@ -42,7 +42,7 @@ class ContactLog:
         self.last_ms[serial] = self._unix_ms()
 
     async def keep_saved(self) -> NoReturn:
-        saved = self.last_ms.copy()
+        saved: dict[int, int] = {}
         try:
             while True:
                 await trio.sleep(_SAVE_INTERVAL_S)

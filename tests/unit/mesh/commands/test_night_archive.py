@@ -1,0 +1,194 @@
+"""`tapmesh night close` and `tapmesh night verify`, on a stopped gateway and on a ledger."""
+
+import json
+import os
+import random
+from zipfile import ZipFile
+
+import pytest
+
+from mesh.core.entry import decode_entry
+from mesh.core.fork import prove_fork
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.shell.archive import archive as archive_module
+from mesh.shell.archive.container import ARCHIVE_BYTES_MAX, create_signed_zip
+from mesh.shell.archive.logs import log_member
+from mesh.shell.service.night import open_holdings
+from tests.closing_night import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
+from tests.factory import LogWriter, Venue, Wristband
+from tests.property.test_reckoning import AUDITOR
+
+
+@pytest.fixture
+def event(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return ClosingNight(tmp_path)
+
+
+@pytest.fixture
+def archive(event):
+    """The ledger's archive of the complete night."""
+    event.close(event.till, event.bar)
+    tapmesh("night", "close", event.upload())
+    return event.directory / "night-1.zip"
+
+
+def members(path):
+    with ZipFile(path) as archive:
+        return {name: archive.read(name) for name in archive.namelist()}
+
+
+def sign(event, files, signer=None):
+    """Write an archive with any contents, as a dishonest device of the venue could."""
+    path, signer = event.directory / "signed.zip", signer or event.service
+    path.unlink(missing_ok=True)
+    with create_signed_zip(path, signer.certificate, signer.sign) as archive:
+        for name, data in files.items():
+            archive.writestr(name, data)
+    return path
+
+
+def refusal(event, path, code=3):
+    return tapmesh("night", "verify", path, "--root", event.root, code=code)
+
+
+def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(event):
+    event.close(event.till)
+    event.acknowledge(without=[event.bar])
+    gate = event.replica(without=[event.bar])
+    error = tapmesh("night", "close", gate, code=2)
+    assert "Bar F has never been heard from" in error and "--incomplete" in error
+    assert not [*event.directory.glob("*night*")]
+
+    assert "INCOMPLETE" in tapmesh("night", "close", "--dir", gate, "--incomplete")
+    assert b"Bar F" in members("night-1-incomplete.zip")["missing.txt"]
+    checked = event.verify("night-1-incomplete.zip")
+    assert not checked["is_complete"] and "Bar F" in checked["missing"][0]
+    with open_holdings(gate) as holdings:
+        assert [end.night for end in holdings.views.closes.night_ends()] == [1]
+
+    event.close(event.bar)
+    assert "not reached the ledger" in tapmesh("night", "close", event.replica(), code=2)
+    event.acknowledge()
+    tapmesh("night", "close", event.replica())
+    checked = event.verify("night-1.zip")
+    assert (checked["is_complete"], checked["signer"], checked["missing"]) == (True, "Gate", [])
+    assert checked["report"]["money"]["in_ledger_minor"] == 1500
+    assert checked["report"]["money"]["on_wristbands_minor"] == 3500
+    assert "missing.txt" not in members("night-1.zip")
+
+
+def test_existing_file_is_kept(event, archive):
+    before = archive.read_bytes()
+    assert "already exists" in tapmesh("night", "close", event.ledger, code=2)
+    assert archive.read_bytes() == before
+
+
+def test_archive_has_every_entry_but_those_with_secrets(event):
+    twin = event.office.fork(2)
+    twin.append(Kind.STAFF, decode_entry(event.office.entries[2]).body + b"!")
+    proof = prove_fork(twin.entries[0], twin.entries[2], event.office.entries[2], event.venue.root)
+    event.open(event.gate, Lane.CONTROL).append(Kind.FORK_PROOF, proof.body)
+    tapmesh("night", "close", event.upload(), "--incomplete", "--out", "out.zip")
+    files = members("out.zip")
+    archived = {bytes.fromhex(line) for name in files if "logs/" in name for line in files[name].decode().split()}
+    omitted = {decode_entry(entry).kind for log in event.logs for entry in log.entries if entry not in archived}
+    assert omitted == {Kind.VENUE_CHANGE, Kind.STAFF, Kind.FORK_PROOF}
+    contents = b"".join(files.values())
+    for secret in (ID_KEY, MAC_KEY, PIN_HASH, bytes(event.service.log_key)):
+        assert secret not in contents and secret.hex().encode() not in contents
+    assert event.verify("out.zip")["withheld"] == 3
+
+
+def test_any_change_of_the_file_is_detected(event, archive):
+    data, changed, rng = archive.read_bytes(), event.directory / "changed.zip", random.Random(0)
+    flipped = [(at, 1 << rng.randrange(8)) for at in (*range(0, len(data), 41), len(data) - 1)]
+    versions = [data[:at] + bytes([data[at] ^ bit]) + data[at + 1 :] for at, bit in flipped]
+    for version in (*versions, b"", data[:-1], data[: len(data) // 2], data + b"\n", b"\n" + data):
+        changed.write_bytes(version)
+        assert "is not a valid archive" in refusal(event, changed)
+
+
+def test_foreign_and_unusable_files_name_their_cause(event, archive):
+    stranger = Venue("Elsewhere").device("Ledger", Role.SETTLEMENT)
+    assert "another venue" in refusal(event, sign(event, members(archive), stranger))
+    assert "truncated" in refusal(event, event.root)
+    assert "cannot be read" in refusal(event, "absent.zip", code=2)
+    assert "not a valid certificate" in tapmesh("night", "verify", archive, "--root", event.ledger / "log.key", code=2)
+    os.truncate(archive, ARCHIVE_BYTES_MAX + 1)
+    assert "larger than 32 GiB" in refusal(event, archive)
+    archive.unlink()
+
+
+def test_signer_cannot_misstate_the_entries(event, archive):
+    files, bar = members(archive), log_member(event.bar.log_id)
+    genesis, sale = files[bar].splitlines(keepends=True)
+    report, manifest = json.loads(files["report.json"]), json.loads(files["manifest.json"])
+    bad_signature = sale[:-2] + (b"0\n" if sale[-2:] != b"0\n" else b"1\n")
+    hidden = {**manifest["withheld"][0], "log_id": event.bar.log_id.hex(), "id": event.bar.head_id.hex()}
+    hidden |= {"seq": 1, "prev": event.bar.ids[0].hex()}
+    foreign = LogWriter(Venue("Elsewhere").device("Bar", Role.READER))
+    assert event.verify(sign(event, files))["is_complete"]
+    for changes, cause in (
+        ({bar: genesis}, "differs from its entries in: is_complete"),
+        ({bar: None}, "differs from its entries in: is_complete"),
+        ({bar: genesis + bad_signature}, "the signature of its entry 1 is wrong"),
+        ({bar: genesis + sale + sale}, "an entry twice"),
+        ({bar: sale}, "begins with a genesis"),
+        ({bar: files[log_member(event.till.log_id)]}, "belongs to another log"),
+        ({bar: genesis + b"00" * 40_000 + b"\n"}, "not a hexadecimal entry"),
+        ({bar: b""}, "empty"),
+        ({log_member(foreign.log_id): foreign.entries[0].hex() + "\n"}, "is invalid"),
+        ({bar: genesis, "manifest.json": json.dumps({**manifest, "withheld": [hidden]})}, "withholds"),
+        ({"report.json": json.dumps({**report, "money": {**report["money"], "in_ledger_minor": 1}})}, "in: money"),
+        ({"report.json": json.dumps({**report, "devices": [7]})}, "in: devices"),
+        ({"report.json": "[" * 100_000}, "not a JSON object"),
+        ({"manifest.json": json.dumps({**manifest, "night": 2})}, "do not reach night 2"),
+        ({"manifest.json": json.dumps({**manifest, "settings": {"limits": {}, "name": "\x1b"}})}, "no valid 'name'"),
+        ({"manifest.json": None}, "has no manifest.json"),
+        ({"../notes.txt": ""}, "should not contain"),
+    ):
+        changed = {name: data for name, data in (files | changes).items() if data is not None}
+        assert cause in refusal(event, sign(event, changed))
+
+
+def test_only_unrevoked_gateways_managers_and_services_may_sign(event, archive):
+    assert "no gateway, manager or settlement" in refusal(event, sign(event, members(archive), event.bar.device))
+    assert "no gateway, manager or settlement" in tapmesh(
+        "night", "close", event.replica(event.bar.device), "--incomplete", code=2
+    )
+    event.acknowledge()
+    tapmesh("night", "close", event.replica(event.office.device), "--out", "office.zip")
+    assert event.verify("office.zip")["signer"] == "Office"
+
+    event.office.append(Kind.REVOCATION, event.venue.revocation(event.gate))
+    assert "revoked" in tapmesh("night", "close", event.replica(), "--incomplete", "--out", "gate.zip", code=2)
+    tapmesh("night", "close", event.upload(), "--out", "ledger.zip")
+    assert "the venue has revoked it" in refusal(event, sign(event, members("ledger.zip"), event.gate))
+
+
+def test_faults_of_devices_are_archived_and_the_audit_agrees_with_the_ledger(event, monkeypatch, capsys):
+    monkeypatch.setattr(archive_module, "_ENTRIES_IN_MEMORY_MAX", 1)
+    event.band.clone().sell(event.bar, 3000)
+    event.band.sell(event.bar, 1000)
+    event.band.sell(stolen := event.open(event.venue.device("Stolen", Role.READER)), 2000)
+    event.band.sell(stolen, 100)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(stolen.device, (stolen, 1)))
+    other = Wristband(event.venue, 2)
+    other.issue(event.till, 900)
+    event.logs.append(event.bar.fork())
+    other.sell(event.bar, 200)
+    other.sell(event.logs[-1], 300)
+    event.till.append_forged(Kind.TILL, b"")
+    event.till.append(Kind.TILL, b"")
+    tapmesh("night", "close", event.upload(), "--incomplete", "--out", "out.zip")
+
+    checked, live = event.verify("out.zip"), json.loads(tapmesh("night", event.ledger, "--json", code=6))
+    assert checked["untrusted"] == ["Bar F", "Till"]
+    assert {loss["reason"] for loss in live["losses"]} == {"double_spend", "revoked_device", "untrusted_log"}
+    assert all(checked["report"][key] == live[key] for key in ("losses", "cases", "money"))
+    assert AUDITOR.main(str(event.root), ["out.zip"], 1) == 0
+    audited = json.loads(capsys.readouterr().out)
+    accounts = json.loads(tapmesh("settlement", "show", "--dir", event.ledger, "--json"))["accounts"]
+    assert audited["entries"] == {"signed": checked["entries"], "passed_over": 0, "missing": 0}
+    assert {name: audited["accounts"].get(name, 0) for name in accounts} == accounts
