@@ -1,15 +1,15 @@
 """Recompute an event's accounts from its signed logs. This independent audit imports nothing of tapmesh.
 
     python experiments/016_reckoning/run.py venue.pem night-1.zip
-    python experiments/016_reckoning/run.py [--rules=1] venue.pem entries.hex [...]
+    python experiments/016_reckoning/run.py [--rules=N] venue.pem entries.hex [...]
 
 `venue.pem` is the venue's root certificate, and `night-1.zip` an archive from `tapmesh night close`. Other files have
 one hexadecimal entry per line, as printed by `tapmesh log show --raw`. Entries may be unordered, incomplete or
-duplicated; only their signatures are trusted. Without an archive, pass --rules=1 if `tapmesh venue show` reports that
-version of the money rules. Amounts are in the currency's minor unit.
+duplicated; only their signatures are trusted. Without an archive, pass --rules=N if `tapmesh venue show` reports an
+older version of the money rules. Amounts are in the currency's minor unit.
 
-The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md and settlement.md. Start reading at
-`audit`. `sales_audit.py` implements sales.md.
+The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
+reading at `audit`. `sales_audit.py` implements sales.md.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ import sales_audit
 
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, FORK_PROOF, REVOCATION, CATALOGUE, TAP, ABORT, REIMBURSEMENT = 0, 1, 2, 9, 16, 17, 21
-SALE_ENTRY, TILL, SUPPLEMENT = 23, 24, 26
+SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION = 23, 24, 26, 30
 CONTROL, MONEY = 0, 1
 ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
@@ -53,6 +53,7 @@ GENESIS_BODY = (slice(1, 4096), 16, range(3), [POSITION])
 TAP_BODY = (16, range(7), AMOUNT, slice(0, 128), slice(1, 128), 32)
 ABORT_BODY = (16, 32)
 REIMBURSEMENT_BODY = (8, 16, 16, range(1, 2**31))
+DECISION_BODY = (8, {0, 16}, range(1, 2**32), range(3), {0, 16}, SEQ, AMOUNT, AMOUNT, [16])
 SIGNED, NULL = range(1 - 2**31, 2**31), type(None)
 LINE = (range(4), SEQ, SIGNED, SIGNED, AMOUNT, SEQ, {range(10001), NULL}, SIGNED, {SIGNED, NULL})
 ORDER = ({0, 32}, SEQ, SEQ, int, [LINE])
@@ -385,7 +386,7 @@ def parse_root(root: bytes) -> bytes:
     return public_key.public_bytes_raw()
 
 
-def audit(root: bytes, data: Iterable[bytes], rules: int = 2, withheld: Iterable[Entry] = ()) -> Ledger:
+def audit(root: bytes, data: Iterable[bytes], rules: int = 3, withheld: Iterable[Entry] = ()) -> Ledger:
     """Compute the accounts from a root certificate (PEM), raw entries and the venue's version of the money rules.
 
     `withheld` are an archive's placeholders for control entries with secrets. They only link their chains.
@@ -421,15 +422,16 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = 2, withheld: Iterable
     payments = {tap.entry.id for tap in taps if tap.operation in (SALE, VOID, REFUND)}
     aborted = payments - {tap.entry.id for tap in unaborted}
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
-    claims = parse_valid(parse_reimbursement, select_entries(logs, MONEY, REIMBURSEMENT))
-    apply_reimbursements(
-        ledger,
-        [
+
+    def valid_claims(parser: Callable[[Entry, Log], Any], lane: int, kind: int) -> list[Any]:
+        return [
             claim
-            for (entry, log), claim in claims
+            for (entry, log), claim in parse_valid(parser, select_entries(logs, lane, kind))
             if entry.id in trusted and not aborts.is_aborted(entry, log, entry.id[:16])
-        ],
-    )
+        ]
+
+    decisions = valid_claims(parse_decision, CONTROL, CASE_DECISION) if rules > 2 else []
+    apply_reimbursements(ledger, valid_claims(parse_reimbursement, MONEY, REIMBURSEMENT), decisions)
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
     taps_of = defaultdict(list)
     for tap in taps:
@@ -506,26 +508,62 @@ class Deduplicator:
         return accepted
 
 
-def apply_reimbursements(ledger: Ledger, claims: list[Any]) -> None:
-    """Credit guests for their clones' spending, once per double spend. `claims` must be sorted by entry id."""
-    settled, reimbursed = set(), set[bytes]()
-    for wristband, consumed, tap_id, amount in claims:
+class Decision(NamedTuple):
+    """A manager's decision about a double spend (cases.md)."""
+
+    wristband: bytes
+    consumed: bytes
+    number: int
+    action: int
+    kept: bytes
+    revived_taps: int
+    amount: int
+    cap: int
+    seen: list[bytes]
+
+
+def parse_decision(entry: Entry, log: Log) -> Decision:
+    require("manager" in log.device.roles)
+    decision = Decision(*parse(entry.body, DECISION_BODY))
+    require(1 <= len(decision.seen) <= 1024 and decision.seen == sorted(set(decision.seen) - {decision.kept}))
+    require(bool(decision.kept) or decision.action == decision.amount == 0)
+    return decision
+
+
+def apply_reimbursements(ledger: Ledger, claims: list[Any], decisions: list[Decision]) -> None:
+    """Credit guests for their clones' spending: tills first, then managers. Both lists must be sorted by entry id."""
+    credited, by_wristband, owners = Counter[tuple[bytes, bytes]](), Counter[bytes](), dict[bytes, bytes]()
+
+    def rivals(wristband: bytes, consumed: bytes) -> list[Tap]:
+        """Return the first taps of a double spend's branches. A reissue to another wristband is not spending."""
         spenders = ledger.double_spends.get((wristband, consumed), [])
-        # A reissue to another wristband is not spending.
-        branch = [tap for tap in spenders if tap.id == tap_id and tap.written.wristband == wristband][:1]
-        if (wristband, consumed) in settled or len(spenders) < 2 or not branch:
-            continue
-        settled.add((wristband, consumed))
-        spent = 0
-        while branch:
-            tap = branch.pop()
-            if tap.entry.id not in reimbursed and tap.written.wristband == wristband:
-                reimbursed.add(tap.entry.id)
-                spent -= tap.sides[wristband][0]
-                branch += ledger.double_spends.get((wristband, tap.written.hash[:16]), [])
-        credit = max(0, min(amount, spent))
-        ledger.balances[wristband] += credit
-        ledger.accounts["borne_by_venue"] += credit
+        return [tap for tap in spenders if tap.written.wristband == wristband and len(spenders) > 1]
+
+    def credit(wristband: bytes, consumed: bytes, branches: list[Tap], amount: int, cap: float) -> None:
+        spent, visited = 0, set[bytes]()
+        while branches:
+            tap = branches.pop()
+            if tap.entry.id not in visited and tap.written.wristband == wristband:
+                visited.add(tap.entry.id)
+                spent -= tap.sides[wristband][0] if owners.setdefault(tap.entry.id, consumed) == consumed else 0
+                branches += ledger.double_spends.get((wristband, tap.written.hash[:16]), [])
+        more = int(max(0, min(min(amount, spent) - credited[wristband, consumed], cap - by_wristband[wristband])))
+        credited[wristband, consumed] += more
+        by_wristband[wristband] += more
+        ledger.balances[wristband] += more
+        ledger.accounts["borne_by_venue"] += more
+
+    for wristband, consumed, tap_id, amount in claims:
+        branch = [tap for tap in rivals(wristband, consumed) if tap.id == tap_id][:1]
+        if branch and (wristband, consumed) not in credited:
+            credit(wristband, consumed, branch, amount, inf)
+    effective: dict[tuple[bytes, bytes], int] = {}
+    for index, decision in sorted(enumerate(decisions), key=lambda pair: (-pair[1].number, -pair[1].amount)):
+        effective.setdefault(decision[:2], index)
+    for one in sorted((decisions[index] for index in sorted(effective.values())), key=lambda d: (d.cap, len(d.seen))):
+        others = [tap for tap in rivals(one.wristband, one.consumed) if tap.written.hash[:16] != one.kept]
+        if one.amount and others:
+            credit(one.wristband, one.consumed, others, one.amount, one.cap)
 
 
 def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts) -> bool:
@@ -664,6 +702,6 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
 
 if __name__ == "__main__":
     paths = [argument for argument in sys.argv[1:] if not argument.startswith("--")]
-    if len(paths) < 2 or not {*sys.argv[1:]} - {*paths} <= {"--rules=1", "--rules=2"}:
+    if len(paths) < 2 or not {*sys.argv[1:]} - {*paths} <= {"--rules=1", "--rules=2", "--rules=3"}:
         sys.exit(__doc__)
-    sys.exit(main(paths[0], paths[1:], 1 if "--rules=1" in sys.argv else 2))
+    sys.exit(main(paths[0], paths[1:], next((n for n in (1, 2) if f"--rules={n}" in sys.argv), 3)))

@@ -91,20 +91,19 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
 
     The caller must exclude untrusted and aborted claims, and decisions if the event's rules predate them.
     """
-    branches = {(branch.consumed, branch.taps[0].tap_id): branch for branch in reversed(spend_branches(account))}
+    branches = spend_branches(account)
+    named = {(branch.consumed, branch.taps[0].tap_id): branch for branch in reversed(branches)}
     paid, decisions = _Credits(), []
     for claim in sorted(claims, key=lambda claim: claim.entry_id):
         if claim.decision:
             decisions.append(SignedDecision(decode_case_decision(claim.decision), claim.entry_id, claim.log, claim.seq))
-        elif (branch := branches.get((claim.consumed, claim.tap_id))) and claim.consumed not in paid.by_record:
+        elif (branch := named.get((claim.consumed, claim.tap_id))) and claim.consumed not in paid.by_record:
             paid.grant(claim, claim.consumed, branch.taps, claim.amount_minor)
     effective = effective_decisions(decisions)
     # A lower cap goes first, so that raising the cap adds to it. An enclosing case goes after those within it.
     for signed in sorted(effective, key=lambda signed: (signed.body.cap_minor, len(signed.body.seen), signed.entry_id)):
         body = signed.body
-        others = (
-            one for one in branches.values() if one.consumed == body.consumed and one.taps[0].written != body.kept
-        )
+        others = (one for one in branches if one.consumed == body.consumed and one.taps[0].written != body.kept)
         if body.amount_minor and (taps := [tap for branch in others for tap in branch.taps]):
             paid.grant(signed, body.consumed, taps, body.amount_minor, body.cap_minor)
     balance_minor = account.balance_minor + paid.by_record.total()
