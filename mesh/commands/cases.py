@@ -9,13 +9,14 @@ from typing import Final
 
 import click
 import trio
+from click.core import ParameterSource
 
 from mesh.commands import cases_text
-from mesh.commands.cases_json import cases_document, proof_fields
+from mesh.commands.cases_json import cases_document, proof_fields, recorded_fields
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import fetch_from_devices, network_options, publishing_advice, read_config, try_publish
+from mesh.commands.publish import network_options, print_registry_update, publishing_advice, sync_with_devices
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError, PeerError
@@ -23,12 +24,11 @@ from mesh.limits import DOUBLE_SPEND_BYTES_MAX
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.cases import devices_with_older_rules, record_decision
+from mesh.shell.office.cases import record_decision
 from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
-from mesh.views.wristbands.resolution import require_decision_rules
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
@@ -38,22 +38,18 @@ def _source_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
         click.option("--venue", type=DIRECTORY, help="Event directory, to read what the office holds."),
         click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
+        click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False),
     ):
         command = option(command)
     return command
 
 
-def _source_directory(directory: Path | None, venue: Path | None, place: Path | None = None) -> Path:
+def _source_directory(place: Path | None, directory: Path | None, venue: Path | None) -> Path:
     """Return the device directory to read. An event directory stands for its manager device."""
-    source = click.get_current_context().get_parameter_source
-    is_typed = {name: source(name) is click.core.ParameterSource.COMMANDLINE for name in ("directory", "venue")}
-    if is_typed["venue"] and (is_typed["directory"] or place is not None):
-        raise LocalError("give either a device directory or --venue, not both")
-    if venue is not None and (is_typed["venue"] or (directory is None and place is None)):
-        return venue / MANAGER_DIRECTORY
-    if (given := place or directory) is not None and (given / MANAGER_DIRECTORY).is_dir():
-        return given / MANAGER_DIRECTORY
-    return resolve_device_directory(place, directory)
+    if click.get_current_context().get_parameter_source("venue") is ParameterSource.COMMANDLINE:
+        directory = venue  # It takes precedence over a device directory from the environment.
+    chosen = resolve_device_directory(place, directory or venue)
+    return chosen / MANAGER_DIRECTORY if (chosen / MANAGER_DIRECTORY).is_dir() else chosen
 
 
 @click.group()
@@ -66,7 +62,6 @@ def cases() -> None:
 
 
 @cases.command("list")
-@click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
 @_source_options
 @click.option("--open", "only_open", is_flag=True, help="Leave out resolved cases.")
 @_JSON
@@ -77,7 +72,7 @@ def list_cases(
 
     Read-only. It works on any device and on the ledger, running or stopped.
     """
-    with exit_on_error(), open_cases(_source_directory(directory, venue, place)) as source:
+    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
         found = [case for case in find_cases(source) if case.resolution is None or not only_open]
         document = cases_document(source, found)
     if as_json:
@@ -90,12 +85,12 @@ def list_cases(
 @click.argument("name", metavar="CASE")
 @_source_options
 @_JSON
-def show(name: str, directory: Path | None, venue: Path | None, *, as_json: bool) -> None:
+def show(name: str, place: Path | None, directory: Path | None, venue: Path | None, *, as_json: bool) -> None:
     """Show a case's branches side by side, with bars, times and the amount at risk.
 
     A wristband's number shows all of its cases. Times are by each reader's clock, in this machine's time zone.
     """
-    with exit_on_error(), open_cases(_source_directory(directory, venue)) as source:
+    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
         document = cases_document(source, match_cases(name, find_cases(source)))
     if as_json:
         print_json(document)
@@ -108,10 +103,12 @@ def show(name: str, directory: Path | None, venue: Path | None, *, as_json: bool
 @_source_options
 @click.option("--out", type=FILE, help="Output file; must not exist yet [default: case-ID.cbor].")
 @_JSON
-def export(name: str, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool) -> None:
+def export(
+    name: str, place: Path | None, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool
+) -> None:
     """Write a case's proof, which anyone can verify with the venue's certificate."""
     with exit_on_error():
-        with open_cases(_source_directory(directory, venue)) as source:
+        with open_cases(_source_directory(place, directory, venue)) as source:
             case = select_case(name, find_cases(source))
             proof = prove_case(case, source.root)
         path = out or Path(f"case-{case.id}.cbor")
@@ -153,6 +150,7 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 @venue_option
 @click.option("--keep", metavar="BRANCH", help="The guest's own branch: its name in 'cases show', or its first bar.")
 @network_options
+@_JSON
 def resolve(
     name: str,
     action: str,
@@ -162,6 +160,7 @@ def resolve(
     interface: str | None,
     *,
     mdns: bool,
+    as_json: bool,
 ) -> None:
     """Sign a manager's decision about a case, and publish it.
 
@@ -185,16 +184,19 @@ def resolve(
     with exit_on_error():
         if keep is not None and action == "write-off":
             raise LocalError("a write-off keeps no branch: leave out --keep. Nothing was changed")
-        require_decision_rules(read_config(venue))
-        is_connected = fetch_from_devices(venue, peers, interface, mdns=mdns)
-        if not is_connected:
-            echo("No device was reached, so this decision is based on the entries that the office already holds.")
-        case, draft = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep))
-        echo_lines(cases_text.decision_lines(case, draft, read_config(venue).currency))
-        if outdated := trio.run(devices_with_older_rules, venue):
-            echo(f"WARNING: these devices ignore decisions until they are updated: {', '.join(outdated)}")
-        if_unreached = "The decision has not reached any device yet"
-        if not is_connected:
-            echo(publishing_advice(venue, if_unreached))
-        elif draft.is_new:
-            try_publish(venue, peers, interface, mdns=mdns, subject="decision", if_unreached=if_unreached)
+        sync = partial(sync_with_devices, venue, peers, interface, mdns=mdns, quiet=True)
+        click.echo("Fetching new entries from the devices.", err=True)
+        publication = sync()
+        print_registry_update(publication.recovery)
+        is_informed = bool(publication.reached)
+        recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep))
+        if not as_json:
+            echo_lines(cases_text.decision_lines(recorded, is_informed=is_informed))
+        if is_informed and recorded.draft.is_new:
+            publication = sync()
+    if as_json:
+        print_json(recorded_fields(recorded, publication.reached))
+    elif publication.reached:
+        echo_lines([publication.summary, *publication.warnings])
+    else:
+        echo(publishing_advice(venue, "No device was reached, so the decision may not be published yet"))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.entries.transaction import Transaction
+from mesh.shell.office.cases import RecordedDecision
 from mesh.views.wristbands.cases import Branch, BranchTap, CaseSource, DoubleSpendCase, branch_name, case_id, read_entry
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.number import wristband_number
@@ -27,7 +28,7 @@ def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fiel
 def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
     return {
         **_identity_fields(case.card, case.conflict.consumed),
-        "at_risk_minor": case.conflict.at_risk_minor,
+        "at_risk_minor": case.at_risk_minor,
         "balance_minor": case.account.balance_minor,
         "credited_minor": case.credited_minor,
         "is_blocked": case.is_blocked,
@@ -79,6 +80,22 @@ def _tap_fields(transaction: Transaction, device: DeviceCertificate, entry: Entr
         "log": None if entry is None else entry.log_id.hex(),
         "seq": transaction.seq,
         "entry": None if entry is None else entry.id.hex(),
+    }
+
+
+def recorded_fields(recorded: RecordedDecision, reached: Sequence[str]) -> Fields:
+    case, draft = recorded.after, recorded.draft
+    return {
+        **_identity_fields(case.card, case.conflict.consumed),
+        "action": draft.decision.action.name.lower(),
+        "kept": branch_name(draft.decision.kept) or None,
+        "is_new": draft.is_new,
+        "balance_minor": case.account.balance_minor,
+        "credited_minor": case.credited_minor,
+        "above_cap_minor": draft.above_cap_minor,
+        "is_blocked": case.is_blocked,
+        "reached": list(reached),
+        "outdated_devices": list(recorded.outdated_devices),
     }
 
 

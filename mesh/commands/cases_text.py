@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from itertools import zip_longest
 from typing import Final, TypeAlias
 
@@ -11,9 +10,9 @@ from mesh.commands.cases_json import Fields
 from mesh.commands.inspection import format_time
 from mesh.core.currency import Currency
 from mesh.entries.case_decision import CaseAction
+from mesh.shell.office.cases import RecordedDecision
 from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.resolution import DecisionDraft
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3
@@ -114,9 +113,11 @@ def proof_lines(proof: Fields) -> Iterator[str]:
     yield "A proof shows what was signed. It does not show later aborts, revocations or decisions."
 
 
-def decision_lines(before: DoubleSpendCase, draft: DecisionDraft, currency: Currency) -> Iterator[str]:
-    """Describe the effect of a decision on the guest, and the next step."""
-    case, money, number = replace(before, account=draft.account), currency.format, wristband_number(before.card)
+def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator[str]:
+    """Describe a decision and its effect. `is_informed` is True if the office synced before deciding."""
+    before, case, draft, money = recorded.before, recorded.after, recorded.draft, recorded.currency.format
+    if not is_informed:
+        yield "No device was reached, so this is based on the entries that the office already held."
     action, kept = draft.decision.action, branch_name(draft.decision.kept)
     if not draft.is_new:
         yield "This decision was already in effect, so nothing changed."
@@ -131,18 +132,23 @@ def decision_lines(before: DoubleSpendCase, draft: DecisionDraft, currency: Curr
             f"A further {money(draft.above_cap_minor)} is above the cap. To credit it, raise 'tapmesh venue limits "
             "--copy-cap' and repeat this command."
         )
-    balance_minor = case.account.balance_minor
+    yield _next_step(case, action, money)
+    if recorded.outdated_devices:
+        yield f"WARNING: these devices ignore decisions until they are updated: {', '.join(recorded.outdated_devices)}"
+
+
+def _next_step(case: DoubleSpendCase, action: CaseAction, money: _Money) -> str:
+    number, balance_minor = wristband_number(case.card), case.account.balance_minor
     if action is CaseAction.UNBLOCK and case.is_replaced:
-        yield "The new wristband of that reissue can pay again. The others stay blocked."
-    elif action is CaseAction.UNBLOCK and case.is_blocked:
-        yield f"Another case still blocks the wristband: see 'tapmesh cases show {number}'."
-    elif action is CaseAction.UNBLOCK:
-        yield f"That copy can pay again at each reader that has the decision. Its account has {money(balance_minor)}."
-    elif balance_minor > 0:
-        yield f"The wristband stays blocked. At a till, 'reissue {number}' moves its {money(balance_minor)}."
-    else:
-        overdraft = f" The venue bears its overdraft of {money(-balance_minor)}." if balance_minor else ""
-        yield f"The wristband stays blocked, and has no money left.{overdraft}"
+        return "The new wristband of that reissue can pay again. The others stay blocked."
+    if action is CaseAction.UNBLOCK and case.is_blocked:
+        return f"Another case still blocks the wristband: see 'tapmesh cases show {number}'."
+    if action is CaseAction.UNBLOCK:
+        return f"That copy can pay again at each reader that has the decision. Its account has {money(balance_minor)}."
+    if balance_minor > 0:
+        return f"The wristband stays blocked. At a till, 'reissue {number}' moves its {money(balance_minor)}."
+    overdraft = f" The venue bears its overdraft of {money(-balance_minor)}." if balance_minor else ""
+    return f"The wristband stays blocked, and has no money left.{overdraft}"
 
 
 def _money_format(document: Fields) -> _Money:

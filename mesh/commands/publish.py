@@ -40,7 +40,7 @@ class NoDeviceReached(LocalError): ...
 
 
 @dataclass(slots=True)
-class _Publication:
+class Publication:
     """Runs a publishing round, and keeps its results for printing once the manager's device is closed."""
 
     venue: Path
@@ -48,6 +48,10 @@ class _Publication:
     """Names of devices that confirmed holding the manager's entries."""
     warnings: list[str] = field(default_factory=list)
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
+
+    @property
+    def summary(self) -> str:
+        return f"Published: the changes reached {_format_names(self.reached)}, and will spread from there."
 
     async def run(self, program: Program) -> None:
         view = program.device.venue
@@ -112,17 +116,13 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
         publish_to_devices(venue, peers, interface, mdns=mdns)
 
 
-def fetch_from_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> bool:
-    """Sync with all reachable devices before making a decision. Return False if there was none."""
-    publication = _sync(venue, peers, interface, mdns=mdns)
-    print_registry_update(publication.recovery)
-    return bool(publication.reached)
-
-
-def _sync(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> _Publication:
+def sync_with_devices(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, quiet: bool = False
+) -> Publication:
+    """Exchange entries with all reachable devices. With `quiet`, notices about what arrives are not printed."""
     config = read_config(venue)
     trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
-    publication = _Publication(venue)
+    publication = Publication(venue)
     options = ProgramOptions(
         venue / MANAGER_DIRECTORY,
         zone=config.zones[0],
@@ -134,16 +134,16 @@ def _sync(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, md
         until_eof=False,
         heartbeats=False,
     )
-    output = Output(as_json=False, shows_text=lambda event, fields: event not in _LINK_EVENTS)
+    output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
     run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
     return publication
 
 
 def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
     """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
-    publication = _sync(venue, peers, interface, mdns=mdns)
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns)
     if publication.reached:
-        echo(f"Published: the changes reached {_format_names(publication.reached)}, and will spread from there.")
+        echo(publication.summary)
         print_registry_update(publication.recovery)
     echo_lines(publication.warnings)
     if not publication.reached:

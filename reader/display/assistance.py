@@ -31,6 +31,7 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if account.sides:
         rows += [f"  {number}  {describe_side(side, currency)}" for number, side in enumerate(account.sides, 1)]
         rows.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
+        rows.append(f"A manager can unblock this wristband instead: see 'tapmesh cases show {wristband_number(card)}'.")
     else:
         rows += [f"  {describe_side([line], currency)}" for line in account.lines]
         rows += [f"Type 'reissue' for {label}." for label, _command in offers(card, account, currency)]

@@ -33,7 +33,7 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
     document, account = device.views.venue.document(), device.cards.account(card)
     if Role.TILL not in device.certificate.roles or document is None:
         raise CannotReimburse(_("only a till that has the venue document can do that. Nothing was changed"))
-    if _is_decided(device, card, side):
+    if _is_credited_by_manager(device, card, side):
         return
     existing = _existing_reimbursement(account, side)
     if existing is not None and existing.tap_id == side.taps[0].tap_id:
@@ -91,7 +91,7 @@ def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
     return sides[int(side_number) - 1]
 
 
-def _is_decided(device: Device, card: bytes, side: SpendBranch) -> bool:
+def _is_credited_by_manager(device: Device, card: bytes, side: SpendBranch) -> bool:
     """Return True if a manager has credited this side. Raise if the manager decided otherwise."""
     account = device.cards.account(card)
     conflict = next(conflict for conflict in account.conflicts if conflict.consumed == side.consumed)

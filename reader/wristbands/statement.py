@@ -14,7 +14,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.views.wristbands.decisions import is_decided, rejected_records
 from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement, missing_writes
 from mesh.views.wristbands.view import WristbandsView
@@ -90,7 +90,7 @@ def mini_statement(
     return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
-        sides=side_lines(wristbands, card, name_of) if blocking_conflicts(account) else (),
+        sides=side_lines(wristbands, card, name_of),
         shortfall_minor=_shortfall(view.record, wristbands, account)
         if logged and isinstance(view, ValidWristband)
         else 0,
@@ -141,7 +141,9 @@ def _logged_lines(
 def side_lines(
     wristbands: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
 ) -> tuple[tuple[AccountLine, ...], ...]:
-    """Return the lines on each side of a cloned wristband's double spends."""
+    """Return the lines on each side of a cloned wristband's double spends, unless a manager has decided them all."""
+    if is_decided(wristbands.account(card)):
+        return ()
     logged = _logged_lines(wristbands, card, name_of)
     return tuple(
         tuple(logged[transaction][1] for transaction in side.taps) for side in disputed_sides(wristbands, card)

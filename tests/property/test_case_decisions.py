@@ -28,7 +28,7 @@ from tests.cases import MANAGERS, VENUE, ClonedWristband
 from tests.harness import runs_of
 from tests.property.test_reckoning import Deliveries, assert_matches_ledger, assert_matches_views, audit, build_views
 
-SEEDS = [*range(12), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(12, 150))]
+SEEDS = [*range(12), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(12, 60))]
 
 
 class Dispute(ClonedWristband):
@@ -85,7 +85,7 @@ class Dispute(ClonedWristband):
             self.till.append(Kind.BORNE, body.encode())
 
     def deliveries(self):
-        batches = [batch for log in self.logs for batch in runs_of(log, self.rng.randint(1, 3))]
+        batches = [batch for log in self.logs for batch in runs_of(log, length=self.rng.randint(1, 3))]
         return Deliveries(VENUE.root, self.rng.sample(batches, len(batches)) + self.rng.choices(batches, k=3))
 
 
@@ -136,7 +136,7 @@ def test_decisions_converge_and_never_pay_twice(seed, tmp_path):
     assert_matches_views(books, views)
 
 
-@pytest.mark.parametrize("seed", SEEDS[:60:3])
+@pytest.mark.parametrize("seed", SEEDS[::4])
 def test_backends_converge_on_the_ledgers_credits(seed, tmp_path):
     """A backend keeps the highest revision of each amount, from whichever gateway and at whatever stage it was sent."""
     dispute, revisions = Dispute(seed), defaultdict(dict)

@@ -11,6 +11,7 @@ from mesh.shell.devices import notices
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
+from mesh.views.wristbands.number import wristband_number
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
 """Smaller downloads appear only in JSON output."""
@@ -98,7 +99,8 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
     places = " and ".join(_describe_tap(tap, amount) for tap in taps)
     text = (
         f"DOUBLE SPEND of wristband {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
-        f"{places}. The wristband is now blocked here; both bars are paid"
+        f"{places}. The wristband is now blocked here; both bars are paid. "
+        f"See 'tapmesh cases show {wristband_number(notice.conflict.card)}'"
     )
     output.emit(
         "conflict",

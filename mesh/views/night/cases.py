@@ -58,11 +58,11 @@ def _summarise(case: DoubleSpendCase) -> Case:
         if tap.time_ms is not None
     )
     resolution = None if case.resolution is None else case.resolution.value
-    return Case(case.id, wristband_number(case.card), case.conflict.at_risk_minor, resolution, taps)
+    return Case(case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps)
 
 
 def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
-    number, at_risk_minor = wristband_number(case.card), case.conflict.at_risk_minor
+    number, at_risk_minor = wristband_number(case.card), case.at_risk_minor
     first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
     places = f"{first} and {len(others)} other bars" if len(others) > 1 else " and ".join((first, *others))
     event = "Double spend" if case.decision is None else "New double spend"
@@ -71,4 +71,4 @@ def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
     remedy = f"See {command}, and resolve it at the office."
     if not case.is_replaced:
         remedy = f"Send the guest to a till, or see {command} and resolve it at the office."
-    return Problem("double_spend", Severity.WARNING, number, text, remedy, at_risk_minor)
+    return Problem("open_case", Severity.WARNING, number, text, remedy, at_risk_minor)

@@ -145,6 +145,13 @@ class DoubleSpendCase:
         return case_id(self.card, self.conflict.consumed)
 
     @property
+    def at_risk_minor(self) -> int:
+        """The debits of all branches except the guest's. Until a manager names that, it is taken to be the smallest."""
+        kept = b"" if self.decision is None else self.decision.body.kept
+        totals = dict(zip((first.written for first in self.conflict.facts), self.conflict.totals_minor, strict=True))
+        return sum(totals.values()) - totals[kept] if kept in totals else self.conflict.at_risk_minor
+
+    @property
     def credited_minor(self) -> int:
         """The sum that tills and managers have credited for this case."""
         return sum(credit.amount_minor for credit in self.account.borne if credit.consumed == self.conflict.consumed)
@@ -173,7 +180,7 @@ def branch_name(first_record: bytes) -> str:
 def find_cases(source: CaseSource) -> list[DoubleSpendCase]:
     """Return all cases: the open ones first, then by descending amount at risk."""
     cases = [case for card in source.disputed_wristbands() for case in cases_of(source, card)]
-    return sorted(cases, key=lambda case: (case.resolution is not None, -case.conflict.at_risk_minor, case.id))
+    return sorted(cases, key=lambda case: (case.resolution is not None, -case.at_risk_minor, case.id))
 
 
 def cases_of(source: CaseSource, card: bytes) -> Iterator[DoubleSpendCase]:

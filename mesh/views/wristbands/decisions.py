@@ -5,7 +5,7 @@
 * A decision *covers* a double spend if it lists every tap of its branches, except those of the branch that it keeps.
   That includes a double spend within a rejected branch. A tap that the manager had not seen reopens the case.
 * A double spend blocks its wristband unless an effective UNBLOCK decision covers it.
-* An UNBLOCK decision permanently *rejects* the records that it lists, so that the other copies cannot pay.
+* An effective UNBLOCK decision *rejects* the records that it lists, so that the other copies cannot pay.
 
 :mod:`mesh.views.wristbands.reimbursements` computes the credit.
 """
@@ -58,6 +58,11 @@ def blocking_conflicts(account: WristbandAccount) -> tuple[ConflictBranches, ...
     if not account.decisions:
         return account.conflicts
     return tuple(conflict for conflict in account.conflicts if not unblocking_decisions(account, conflict))
+
+
+def is_decided(account: WristbandAccount) -> bool:
+    """Return True if decisions cover all of the wristband's double spends, or if it has none."""
+    return all(covering_decisions(account, conflict) for conflict in account.conflicts)
 
 
 def rejected_records(account: WristbandAccount) -> set[bytes]:

@@ -399,14 +399,13 @@ class WristbandsView:
         )
         others = [txn for txn in account.counted if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
-        sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
         is_rejected = False
         if account.decisions:
             rejected = rejected_records(account)
             is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
-            siblings = (txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented)
-            sibling = next((txn for txn in siblings if txn.written not in rejected), None)
+            others = [txn for txn in others if txn.written not in rejected]
+        sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
         conflicts = self._conflicts(card, account)
         return WristbandStanding(
             status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,

@@ -9,6 +9,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
+from mesh.entries.case_decision import CaseAction
 from mesh.shell.devices.device import Device, open_device
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.wristbands.number import wristband_number
@@ -17,6 +18,7 @@ from reader.register.reissue import CannotReissue, parse_account_command
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
+from tests import cases
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.unit.mesh.shell.devices.test_prover import hold
 
@@ -57,6 +59,24 @@ class ClonedWristband:
 
 def reimbursements(device: Device, band: Wristband) -> list[int]:
     return [claim.amount_minor for claim in device.cards.account(band.card).borne]
+
+
+@pytest.mark.parametrize(("action", "movable_minor"), [(CaseAction.CREDIT, 4000), (CaseAction.WRITE_OFF, 1000)])
+async def test_till_follows_a_managers_decision(tmp_path, action, movable_minor):
+    scene = cases.ClonedWristband()
+    scene.decide(action, scene.own)
+    hold(cases.VENUE.device("desk", Role.TILL).write_directory(tmp_path / "desk"), *scene.logs)
+    command, refusals = f"reissue {wristband_number(scene.band.card)}", []
+    async with open_device(tmp_path / "desk") as device:
+        for side in (1, 2):
+            try:
+                await parse_account_command(f"{command} not {side}", device, None)
+            except CannotReimburse as error:
+                refusals.append("a manager has decided" in str(error))
+        order = await parse_account_command(command, device, None)
+        assert not device.own_logs, "the till signed no reimbursement of its own"
+    assert refusals == [True] * (1 if action is CaseAction.CREDIT else 2)
+    assert order.amount_minor == movable_minor and "Bar B" not in order.note
 
 
 @pytest.mark.proves("C3")

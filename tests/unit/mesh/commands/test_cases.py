@@ -1,0 +1,153 @@
+"""`tapmesh cases` on the directories of a device, an office and a ledger."""
+
+import json
+from contextlib import closing
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from gateway.settlement.audit import audit
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.ingest import LedgerIngest
+from gateway.settlement.ledger import Account
+from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.commands.cases import cases
+from mesh.core.kinds import Role
+from mesh.entries.case_decision import CaseAction
+from mesh.entries.rules import RULES_CORROBORATION
+from mesh.shell.devices.device import open_device
+from mesh.views.wristbands.number import wristband_number
+from tests.cases import BARS, TILL, VENUE, ClonedWristband, uploads
+from tests.factory import Venue, Wristband
+from tests.office import write_office
+from tests.programs import unwrap
+from tests.unit.mesh.shell.devices.test_prover import hold
+
+OFFLINE = ("--no-mdns", "--interface", "127.0.0.1")
+
+
+@pytest.fixture
+def scene():
+    return ClonedWristband()
+
+
+def run(*arguments, exit_code=0):
+    result = CliRunner().invoke(cases, [str(argument) for argument in arguments], catch_exceptions=False)
+    assert result.exit_code == exit_code, result.output
+    return result.stdout if exit_code == 0 else unwrap(result.stderr)
+
+
+def device_with(scene, directory):
+    hold(VENUE.device("spare", Role.COURIER).write_directory(directory), *scene.logs)
+    return directory
+
+
+def ledger_with(scene, directory):
+    VENUE.device("settlement", Role.SETTLEMENT).write_directory(directory)
+    with closing(SqliteLedger(directory / DATABASE_FILE, VENUE.root)) as ledger:
+        ledger.accept(uploads(scene.logs))
+    return directory
+
+
+def office_with(scene, directory):
+    write_office(VENUE, directory, TILL, *BARS)
+    hold(directory / "manager", scene.office, scene.till, scene.bar_a, scene.bar_b)
+    return directory
+
+
+def test_device_checkpoint_and_ledger_give_the_same_cases_and_proof(scene, tmp_path):
+    scene.spare.sell(scene.bar_c, 200)
+    scene.copy.sell(scene.bar_c, 100)
+    scene.decide(CaseAction.UNBLOCK, scene.own)
+    device, ledger = device_with(scene, tmp_path / "device"), ledger_with(scene, tmp_path / "ledger")
+    document = json.loads(run("list", device, "--json"))
+    (case,) = document["cases"]
+    assert (case["resolution"], case["at_risk_minor"], case["credited_minor"]) == ("unblocked", 3300, 3300)
+    assert sorted(branch["spent_minor"] for branch in case["branches"]) == [200, 1000, 3100]
+    assert (case["decision"]["manager"], case["is_blocked"]) == ("office", False)
+    assert "No open case" in run("list", device, "--open")
+
+    async def write_checkpoint():
+        async with open_device(device):
+            pass
+
+    trio.run(write_checkpoint)
+    for directory in (device, ledger):
+        assert json.loads(run("show", case["id"], "--dir", directory, "--json")) == document
+        run("export", case["id"], "--dir", directory, "--out", directory / "proof")
+    assert (device / "proof").read_bytes() == (ledger / "proof").read_bytes()
+    assert "exists" in run("export", case["id"], "--dir", device, "--out", device / "proof", exit_code=2)
+
+
+def test_show_puts_the_branches_side_by_side(scene, tmp_path):
+    lines = run("show", scene.band.card.hex(), "--dir", device_with(scene, tmp_path / "device")).splitlines()
+    assert lines[0].endswith("open, EUR 30.00 at risk")
+    assert any("Bar A" in line and "Bar B" in line for line in lines)
+    assert any("sale EUR 10.00" in line and "sale EUR 30.00" in line for line in lines)
+    assert any("unblock --keep BRANCH" in line for line in lines)
+
+
+def test_case_is_named_by_id_prefix_or_wristband(scene, tmp_path):
+    scene.band.clone().sell(scene.bar_c, 100)
+    scene.band.sell(scene.bar_a, 200)
+    other = Wristband(VENUE, 2)
+    other.issue(scene.till, 500)
+    device, number = device_with(scene, tmp_path / "device"), wristband_number(scene.band.card)
+    ids = [case["id"] for case in json.loads(run("list", "--dir", device, "--json"))["cases"]]
+
+    def shown(name):
+        return [case["id"] for case in json.loads(run("show", name, "--dir", device, "--json"))["cases"]]
+
+    for name in (number, number.upper(), number.replace("-", " "), number.replace("-", ""), number[:3]):
+        assert shown(name) == ids
+    assert shown(ids[1][:-3]) == ids[1:]
+    assert all(one in run("export", number, "--dir", device, exit_code=2) for one in ids)
+    for name in ("", "-", "beer", wristband_number(other.card)):
+        assert "no case or double-spent wristband" in run("show", name, "--dir", device, exit_code=2)
+
+
+def test_verify_needs_only_the_venues_certificate(scene, tmp_path):
+    proof, office = tmp_path / "proof", office_with(scene, tmp_path / "office")
+    run("export", wristband_number(scene.band.card), "--venue", office, "--out", proof)
+    root = office / "authority/root.pem"
+    verdict = json.loads(run("verify", proof, "--root", root, "--json"))
+    assert verdict["valid"] and {tap["device"] for tap in verdict["taps"]} == {"Bar A", "Bar B"}
+
+    write_office(Venue("another"), tmp_path / "another")
+    assert "another venue" in run("verify", proof, "--root", tmp_path / "another/authority/root.pem", exit_code=3)
+    data = proof.read_bytes()
+    for damaged in (b"", data[:-1], data[:-1] + bytes([data[-1] ^ 1])):
+        proof.write_bytes(damaged)
+        assert "does not prove a double spend" in run("verify", proof, "--root", root, exit_code=3)
+
+
+def test_resolve_signs_once_and_explains_refusals(scene, tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.office.publishing._FIRST_S", 0)
+    office, number = office_with(scene, tmp_path / "office"), wristband_number(scene.band.card)
+
+    def resolve(*arguments, **options):
+        return run("resolve", number, *arguments, "--venue", office, *OFFLINE, **options)
+
+    assert "--keep" in resolve("credit", exit_code=2) and "(at Bar A)" in resolve("credit", "--keep", "1", exit_code=2)
+    text = resolve("credit", "--keep", "Bar A")
+    assert f"'reissue {number}' moves its EUR 40.00" in text and "tapmesh venue publish" in text
+    again = json.loads(resolve("credit", "--keep", "Bar A", "--json"))
+    assert (again["is_new"], again["credited_minor"], again["reached"]) == (False, 3000, [])
+    assert again["outdated_devices"] == ["Bar A", "Bar B", "Till"]
+    assert "credited" in run("list", office)
+
+    old = office_with(ClonedWristband(rules=RULES_CORROBORATION), tmp_path / "old")
+    assert "--newest-rules" in run("resolve", number, "write-off", "--venue", old, *OFFLINE, exit_code=2)
+
+
+def test_decision_that_an_older_service_stored_is_posted_without_a_rebuild(scene, tmp_path, monkeypatch):
+    scene.decide(CaseAction.CREDIT, scene.own)
+    with monkeypatch.context() as older:
+        older.setattr(LedgerIngest, "_add_claim", lambda *_: None)
+        directory = ledger_with(scene, tmp_path / "ledger")
+    with closing(SqliteLedger(directory / DATABASE_FILE, VENUE.root)) as ledger:
+        assert ledger.totals().accounts[Account.BORNE_BY_VENUE] == 0
+        ledger.accept(uploads([scene.deputy]))
+        assert ledger.totals().accounts[Account.BORNE_BY_VENUE] == 3000
+    assert not audit(directory, VENUE.root).differences
