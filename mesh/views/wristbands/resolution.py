@@ -52,8 +52,9 @@ def draft_decision(
     """Return the decision to sign, or raise :class:`CannotResolve`. `kept` is the guest's branch."""
     require_decision_rules(config)
     previous = _previous_decision(case)
+    has_paid = previous is not None and _has_paid_since(source, case, previous)
     if action is CaseAction.WRITE_OFF:
-        decision = _write_off(case, previous, config)
+        decision = _write_off(case, previous, config, has_paid=has_paid)
     elif kept is None:
         raise CannotResolve(f"name the guest's own branch with --keep: {branch_choices(case)}")
     else:
@@ -66,7 +67,7 @@ def draft_decision(
     if action is CaseAction.UNBLOCK and kept is not None:
         _check_unblock(source, case, kept, above_cap_minor, config)
     if previous is not None and is_credit:
-        _check_superseding(case, previous, decision)
+        _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
 
@@ -76,13 +77,15 @@ def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
     return next((decision for decision in decisions if decision.consumed == case.conflict.consumed), None)
 
 
-def _write_off(case: DoubleSpendCase, previous: CaseDecision | None, config: VenueConfig) -> CaseDecision:
+def _write_off(
+    case: DoubleSpendCase, previous: CaseDecision | None, config: VenueConfig, *, has_paid: bool
+) -> CaseDecision:
     """Close the case without a credit. An earlier credit stays if the guest has used it."""
     seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, b""))
     number = 1 if previous is None else previous.number + 1
     consumed, cap_minor = case.conflict.consumed, _cap_minor(config)
     decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
-    if previous is not None and (_has_paid_since(case, previous) or _takes_back_reissued_money(case, decision)):
+    if previous is not None and (has_paid or (case.is_replaced and _overdraws(case, decision))):
         seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
         return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen)
     return decision
@@ -158,24 +161,29 @@ def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transac
     )
 
 
-def _check_superseding(case: DoubleSpendCase, previous: CaseDecision, decision: CaseDecision) -> None:
-    if decision.kept != previous.kept and _has_paid_since(case, previous):
+def _check_superseding(
+    case: DoubleSpendCase, previous: CaseDecision, decision: CaseDecision, *, has_paid: bool
+) -> None:
+    if decision.kept != previous.kept and has_paid:
         raise CannotResolve(
             f"branch {branch_name(previous.kept)} was unblocked and has been used since. Keeping another branch would "
             "pay the same money twice"
         )
-    if _takes_back_reissued_money(case, decision):
-        raise CannotResolve("the earlier credit was larger, and a till has already moved it to a new wristband")
+    if (has_paid or case.is_replaced) and _overdraws(case, decision):
+        raise CannotResolve("the earlier credit was larger, and the guest has already moved or spent it")
 
 
-def _has_paid_since(case: DoubleSpendCase, previous: CaseDecision) -> bool:
-    """Return True if the branch that `previous` kept has been used since it was unblocked."""
-    return any(
-        branch.first_record == previous.kept and 0 < previous.revived_taps < len(branch.taps)
-        for branch in case.branches
-    )
+def _has_paid_since(source: CaseSource, case: DoubleSpendCase, previous: CaseDecision) -> bool:
+    """Return True if `previous` unblocked a branch that has been used since. A reissue is used on its new wristband."""
+    branch = next((branch for branch in case.branches if branch.first_record == previous.kept), None)
+    if branch is None or not previous.revived_taps:
+        return False
+    if branch.is_reissue:
+        record = branch.taps[0].record
+        return record is None or any(tap.consumed == previous.kept for tap in source.account(record.card).counted)
+    return len(branch.taps) > previous.revived_taps
 
 
-def _takes_back_reissued_money(case: DoubleSpendCase, decision: CaseDecision) -> bool:
-    balance_minor = preview_decision(case.account, decision).balance_minor
-    return case.is_replaced and balance_minor < min(0, case.account.balance_minor)
+def _overdraws(case: DoubleSpendCase, decision: CaseDecision) -> bool:
+    """Return True if the decision would take more from the account than it has."""
+    return preview_decision(case.account, decision).balance_minor < min(0, case.account.balance_minor)

@@ -13,7 +13,7 @@ from mesh.views.night.cases import cases_section
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.cases import NoProof, prove_case
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.resolution import CannotResolve
+from mesh.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.cases import BARS, MANAGERS, TILL, VENUE, ClonedWristband
 from tests.factory import LogWriter, Wristband
 
@@ -218,6 +218,15 @@ def test_one_of_two_replacements_can_be_unblocked(scene, knows_last_sale):
     replica = scene.replica()
     assert [replica.accepts(chip) for chip in (lost, first, second)] == [False, not knows_last_sale, knows_last_sale]
     assert not replica.account(lost).borne
+    (second if knows_last_sale else first).sell(scene.bar_a, 100)
+    case = next(
+        case
+        for case in scene.replica().cases()
+        if case.decision and case.decision.body.consumed == case.conflict.consumed
+    )
+    other = next(branch for branch in case.branches if branch.first_record != case.decision.body.kept)
+    with pytest.raises(CannotResolve, match="pay the same money twice"):
+        draft_decision(scene.replica().source, case, UNBLOCK, other, replica.views.venue.document())
     if knows_last_sale:
         with pytest.raises(NoProof, match="different records"):
             prove_case(next(case for case in replica.cases() if not case.conflict.consumed), VENUE.root)
