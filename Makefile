@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test test-full check bench soak mutants requirements lock clean
+.PHONY: help environment demo test test-full check bench pictures soak mutants requirements lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -17,7 +17,7 @@ COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
-	@echo "  ARGS='...' is passed on: make demo ARGS='--seed 7', make test ARGS='-k courier'"
+	@echo "  ARGS='...' is passed on: make demo ARGS=--watch, make test ARGS='-k courier'"
 
 environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
@@ -39,6 +39,9 @@ check: environment ## Lint, formatting, types of the source, and the directions 
 
 bench: environment ## Measure replication between two processes; docs/PERFORMANCE.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
+
+pictures: environment ## Take the screenshots in docs/pictures again; needs Chromium
+	@$(BIN)/python -m tests.pictures
 
 soak: environment ## The long sweeps: every test, and each property with many more examples
 	$(BIN)/python -m pytest --hypothesis-profile=soak $(ARGS)
