@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
@@ -15,13 +16,12 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.night import NIGHT_ENDERS
-from mesh.shell.archive.archive import CheckedArchive, missing_lines, verify_archive, write_archive
+from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive, write_archive
 from mesh.shell.identity.keys import load_identity, read_certificate
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import live_status, open_holdings
 from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
-from mesh.shell.system.files import require_absent
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
@@ -56,8 +56,7 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
             freeze_loaded_objects()
             report = night_report(holdings, unix_ms(), live, number or _next_to_close(holdings))
             out = out or Path(f"night-{report.night}{'' if report.is_complete else '-incomplete'}.zip")
-            require_absent(out)
-            with progress_bar("archiving") as on_progress:
+            with _listing_what_is_missing(), progress_bar("archiving") as on_progress:
                 checked = write_archive(
                     out, identity, holdings, report, night_lines, allow_incomplete=incomplete, on_progress=on_progress
                 )
@@ -71,6 +70,16 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         echo("Readers that are still open close as soon as they hear of this.")
 
 
+@contextmanager
+def _listing_what_is_missing() -> Iterator[None]:
+    try:
+        yield
+    except NightIncomplete as refusal:
+        for line in _missing_section(refusal.report):
+            click.echo(line, err=True)
+        raise
+
+
 def _next_to_close(holdings: Holdings) -> int | None:
     """Return the first night that has not been ended, or None for the current one."""
     if not holdings.certificate.roles & NIGHT_ENDERS:  # Its closes end no night, so it would always choose the first.
@@ -80,9 +89,9 @@ def _next_to_close(holdings: Holdings) -> int | None:
 
 def _written_lines(path: Path, checked: CheckedArchive) -> Iterator[str]:
     report = checked.report
-    yield f"Night {report.night} is archived in {path}: {_contents(checked)}, signed by {checked.signer.name}."
+    yield f"Wrote {path}: {_contents(checked)}, signed by {checked.signer.name}."
     if report.is_complete:
-        yield "It is complete."
+        yield f"Night {report.night} is complete."
     else:
         yield from _missing_section(report)
         yield f"When more has arrived, run this again with --night {report.night}."
@@ -127,7 +136,7 @@ def _contents(checked: CheckedArchive) -> str:
 
 
 def _missing_section(report: NightReport) -> Iterator[str]:
-    yield "It is INCOMPLETE. Missing:"
+    yield f"Night {report.night} is INCOMPLETE:"
     yield from (f"  {line}" for line in missing_lines(report))
 
 

@@ -20,6 +20,7 @@ from mesh.shell.archive.logs import archived_log_ids, log_member, write_log
 from mesh.shell.archive.manifest import Manifest, decode_manifest, encode_manifest
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
+from mesh.shell.system.files import require_absent
 from mesh.views.night.assemble import NoSuchNight, night_report
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.report import NightReport, Severity
@@ -50,6 +51,15 @@ class NotArchived(LocalError):
     """The night or the device does not qualify. No file was written."""
 
 
+class NightIncomplete(NotArchived):
+    def __init__(self, report: NightReport) -> None:
+        super().__init__(
+            f"night {report.night} is not complete, so nothing was written. 'tapmesh night' says what to do. To "
+            "archive the night as it is, add --incomplete"
+        )
+        self.report = report
+
+
 @dataclass(frozen=True, slots=True)
 class CheckedArchive:
     signer: DeviceCertificate
@@ -62,15 +72,12 @@ class CheckedArchive:
     """The devices with a log that is untrusted after a fork or a bad signature."""
 
 
-def require_archivable(holdings: Holdings, report: NightReport, *, allow_incomplete: bool) -> None:
+def _require_archivable(holdings: Holdings, report: NightReport, *, allow_incomplete: bool) -> None:
     """Raise :class:`NotArchived` unless the holder may archive this night."""
     if problem := _signer_problem(holdings):
         raise NotArchived(f"{problem}. Nothing was written: close the night on another device")
     if not (report.is_complete or allow_incomplete):
-        raise NotArchived(
-            f"night {report.night} is not complete, so nothing was written. {' '.join(missing_lines(report))} To "
-            "archive it as it is, add --incomplete"
-        )
+        raise NightIncomplete(report)
 
 
 def _signer_problem(holdings: Holdings) -> str | None:
@@ -103,7 +110,8 @@ def write_archive(
     on_progress: Progress = lambda done, total: None,
 ) -> CheckedArchive:
     """Create the archive of the night that `report` describes, durably and atomically, with all stored entries."""
-    require_archivable(holdings, report, allow_incomplete=allow_incomplete)
+    _require_archivable(holdings, report, allow_incomplete=allow_incomplete)
+    require_absent(path)
     if (config := holdings.views.venue.document()) is None:
         raise NotArchived("this device has no venue configuration, so nothing was written: sync it first")
     with create_signed_zip(path, identity.certificate, identity.signer.sign) as archive:
@@ -112,7 +120,7 @@ def write_archive(
             encoded = encode_manifest(Manifest(report.night, report.unix_ms, config, tuple(withheld)))
             archive.writestr(MANIFEST, encoded)
             with _replay(archive, identity.root, identity.certificate, on_progress) as (archived, checked):
-                require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
+                _require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
                 if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
                     raise BadArchive("a log could not be read to its end")
         except PeerError as error:
