@@ -1,8 +1,9 @@
-"""Regenerate the screenshots in docs/pictures from the real page and a stub reader: python -m tests.pictures"""
+"""Regenerate the screenshots in docs/pictures (`make pictures`), from a stub reader and from the live demo."""
 
 from __future__ import annotations
 
 import shutil
+import signal
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -12,10 +13,13 @@ from reader.screen.page_protocol import RegisterInfo
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.menu import OFTEN, products
+from tests.programs import Program
 from tests.still_page import still_page
 
 OUTPUT: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000
+DASHBOARD_BYTES_MAX: Final = 200_000
+BROWSER_OPTIONS: Final = ("--autoplay-policy=no-user-gesture-required", "--disable-lcd-text")
 CHOICES: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
 PAYMENT_METHODS: Final = ("cash", "card")
 SERVE: Final = "Serve 2 Beer 0.4, 1 Water 0.5, 1 Fries."
@@ -48,7 +52,7 @@ def main() -> None:
     OUTPUT.mkdir(exist_ok=True)
     with (
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as place,
-        Chromium(chromium, Path(place) / "profile", "--autoplay-policy=no-user-gesture-required") as browser,
+        Chromium(chromium, Path(place) / "profile", *BROWSER_OPTIONS) as browser,
     ):
         for name, panel, size, theme, touched in PICTURES:
             about = RegisterInfo(
@@ -60,6 +64,25 @@ def main() -> None:
                 still.page.run("new Promise((done) => setTimeout(done, 400))")
                 still.page.picture(OUTPUT / name)
             assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
+        picture_dashboard(browser, OUTPUT / "dashboard.png")
+
+
+def picture_dashboard(browser: Chromium, path: Path) -> None:
+    """Take the picture in the demo's second round, when the south is silent and the first clone has been caught."""
+    with Program("mesh.cli:main", "demo", "--watch", "--json") as demo:
+        try:
+            page = browser.open(demo.until("dashboard")["address"], 1280, 740)
+            page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
+            page.call("Emulation.setScrollbarsHidden", hidden=True)
+            page.call("Page.bringToFront")
+            while demo.until("step") != {"event": "step", "round": 2, "step": "walk"}:
+                pass
+            page.until("document.querySelector('.case') && document.querySelectorAll('.map .silent').length === 2")
+            page.picture(path)
+        finally:
+            demo.process.send_signal(signal.SIGINT)
+            demo.wait()
+    assert path.stat().st_size <= DASHBOARD_BYTES_MAX, f"{path.name} is too large for a README"
 
 
 if __name__ == "__main__":

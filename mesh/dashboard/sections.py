@@ -71,7 +71,9 @@ def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
     is_open = "" if len(report.devices) <= _UNFOLDED_DEVICES_MAX else None
 
     def row(device: SellingDevice) -> Sequence[Content]:
-        action = None if device.action is None else tag("p.remedy", device.action)
+        action = (
+            None if device.action is None else tag("p.note" if device.presence.is_active else "p.remedy", device.action)
+        )
         return (
             tag(f"span.lamp.{lamp(device)}", device.name),
             (_device_state(report, device), action),

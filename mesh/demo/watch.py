@@ -100,6 +100,7 @@ class _Round:
     async def _partition(self, guest: Path, original: Path) -> None:
         self._begin("partition", "1. The south is cut off, and keeps selling")
         for image in (guest, original):
+            await run("wristband", "new", str(image), "--chip", "ntag213")
             await self.demo.tap("Till", image, "topup", _TOP_UP_MINOR)
         self.demo.stage.narrate("Sales in the north reach the ledger at once. The south soon shows as silent.")
         await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D")
