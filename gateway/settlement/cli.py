@@ -162,7 +162,7 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
                     "the currency is unknown because no venue configuration has arrived: connect a gateway"
                 )
             freeze_loaded_objects()
-            finality = ledger.overview().finality
+            finality = ledger.finality()
             report, currency = ledger.takings(_start_of_hour), config.currency
             echo_lines(takings_report.takings_lines(report, currency, _format_hour))
             echo_lines(takings_report.payment_lines(report, currency))
@@ -197,7 +197,7 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         ) as ledger:
             if not ledger.is_up_to_date:
                 raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
-            stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.overview().finality
+            stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.finality()
         if as_json:
             echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
         else:

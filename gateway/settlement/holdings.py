@@ -64,16 +64,10 @@ class LedgerHoldings:
                     seen.update(entry_id for entry_id, _ in page)
 
     def fold_closes(self) -> None:
-        """Fold just enough to decide which nights are complete, and when each device was last heard from."""
+        """Fold just enough to decide which nights are complete."""
         views = self.views
-        for log_id, log in self._logs.by_id.items():
-            views.open_log(log_id, log.genesis)
-            if log.certificate.roles & SELLING:
-                views.open_bars.hear(log_id, log.genesis, log.genesis.time_ms, self.last_ms[log_id])
-            if log.lane is Lane.TELEMETRY:
-                last_seq = self.held_seq(log_id)
-                for batch in self.batches(log_id, max(1, last_seq - _RECENT_TELEMETRY_ENTRIES + 1), last_seq):
-                    views.heartbeats.fold(batch)
+        for log_id, genesis in self.geneses.items():
+            views.open_log(log_id, genesis)
         for log in self._logs.revoked_logs():
             for head in log.heads:
                 ids = [entry_id for entry_id, _ in self._logs.chain(log, head.position, 0)]
@@ -85,6 +79,16 @@ class LedgerHoldings:
                         views.fold_control(batch.front(index + 1).tail(index), log.genesis)
         fold_first_sales(self, self.batches)
         self._copy_trust()
+
+    def fold_activity(self) -> None:
+        """After :meth:`fold_closes`, add when each device was running."""
+        for log_id, genesis in self.geneses.items():
+            if genesis.certificate.roles & SELLING:
+                self.views.open_bars.hear(log_id, genesis, genesis.time_ms, self.last_ms[log_id])
+            if genesis.lane is Lane.TELEMETRY:
+                last_seq = self.held_seq(log_id)
+                for batch in self.batches(log_id, max(1, last_seq - _RECENT_TELEMETRY_ENTRIES + 1), last_seq):
+                    self.views.heartbeats.fold(batch)
 
     def count_unfolded(self) -> int | None:
         """Return about how many entries the tables lack. None if they have one that the ledger lost in a restore."""

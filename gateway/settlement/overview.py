@@ -20,6 +20,7 @@ class LedgerOverview:
 
     def __init__(self, holdings: LedgerHoldings) -> None:
         holdings.fold_closes()
+        holdings.fold_activity()
         self._views = views = holdings.views
         self.finality = find_finality(holdings)
         self.heard_ms: dict[int, int] = {}

@@ -37,6 +37,7 @@ from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.config.document import VenueConfig
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.register.sales import product_names
 from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import CapViolation
@@ -416,8 +417,14 @@ class VenueLedger:
         """Return the number of stored entries without reading the disk."""
         return self._logs.count_entries()
 
+    def finality(self) -> Finality:
+        """Return whether the reports are final, or else the devices that they wait for."""
+        holdings = self.holdings()
+        holdings.fold_closes()
+        return find_finality(holdings)
+
     def overview(self) -> LedgerOverview:
-        """Return whether the reports are final, and which devices they depend on."""
+        """Return :meth:`finality` together with the activity of bars and gateways."""
         return LedgerOverview(self.holdings())
 
     def open_bars(self) -> list[OpenBar]:
