@@ -106,7 +106,10 @@ class MemoryRows:
         self._tables[rows.QuarantineRow] = {key: row for key, row in set_aside.items() if row.reason == kept_reason}
 
     def count(self) -> tuple[int, int, int]:
-        return sum(map(len, self._entries.values())), len(self._taps), len({card for card, _ in self._taps})
+        return sum(map(len, self._entries.values())), *self.count_taps()
+
+    def count_taps(self) -> tuple[int, int]:
+        return len(self._taps), len({card for card, _ in self._taps})
 
     def _of_card(self, card: bytes) -> Counter[Account]:
         (_, amounts, _), lines, _ = self._postings[card]

@@ -237,6 +237,10 @@ class LedgerRows(Protocol):
         """Return the numbers of entries, taps, and wristbands with taps."""
         ...
 
+    def count_taps(self) -> tuple[int, int]:
+        """Return the last two numbers of :meth:`count`, without scanning the entries."""
+        ...
+
     def balances(self) -> dict[Account, int]:
         """Return the totals of all sums and lines. Unused accounts may be omitted."""
         ...

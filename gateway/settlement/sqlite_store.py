@@ -197,9 +197,11 @@ class SqliteRows:
     # -- Sums and lists --------------------------------------------------------------------------------------------
 
     def count(self) -> tuple[int, int, int]:
-        (counts,) = database.select(
-            self._db, "SELECT (SELECT count(*) FROM entry), count(*), count(DISTINCT card) FROM tap"
-        )
+        ((entries,),) = database.select(self._db, "SELECT count(*) FROM entry")
+        return entries, *self.count_taps()
+
+    def count_taps(self) -> tuple[int, int]:
+        (counts,) = database.select(self._db, "SELECT count(*), count(DISTINCT card) FROM tap")
         return counts
 
     def balances(self) -> dict[Account, int]:

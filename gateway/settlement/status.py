@@ -73,7 +73,7 @@ def _list(contacts: Mapping[int, int]) -> Json:
 
 
 def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
-    totals = store.totals()
+    totals = store.totals(scan=False)
     ledger: Json = {"epoch": store.epoch.hex(), **ledger_counts(totals), "balanced": totals.balanced}
     return ledger, list(_alerts(store, certificate, balanced=totals.balanced))
 

@@ -236,8 +236,9 @@ class VenueLedger:
         entries = tuple(data for _, data in chain)
         return results.UnverifiedEntries(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
 
-    def totals(self) -> results.LedgerTotals:
-        entries, taps, wristbands = self._rows.count()
+    def totals(self, *, scan: bool = True) -> results.LedgerTotals:
+        """Without `scan`, trust the logs' own counts of entries instead of reading most of the file."""
+        entries, taps, wristbands = self._rows.count() if scan else (self.count_entries(), *self._rows.count_taps())
         logs = self._logs.by_id.values()
         unverified = sum(max(0, h.position.seq + 1 - h.verified_up_to) for log in logs for h in log.heads)
         return results.LedgerTotals(
