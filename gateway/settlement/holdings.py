@@ -12,14 +12,12 @@ from typing import Final
 from gateway.settlement.logs import LedgerLog, LedgerLogs
 from gateway.settlement.rows import LedgerRows
 from mesh.core.chain import EntryBatch, validate_batch
-from mesh.core.entry import NO_PREV, decode_entry
-from mesh.core.kinds import SELLING, Lane, Role
-from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import SELLING, Lane
 from mesh.device.coverage import Coverage
-from mesh.entries.fields import KIND
 from mesh.limits import BATCH_ENTRIES_MAX
-from mesh.views.device_views import REPLAYED_KINDS, DeviceViews
-from mesh.views.night.provisional import fold_first_sales
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.closes_only import fold_closes
 from mesh.views.tables import Table, Tables
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
@@ -65,20 +63,9 @@ class LedgerHoldings:
 
     def fold_closes(self) -> None:
         """Fold just enough to decide which nights are complete."""
-        views = self.views
-        for log_id, genesis in self.geneses.items():
-            views.open_log(log_id, genesis)
-        for log in self._logs.revoked_logs():
-            for head in log.heads:
-                ids = [entry_id for entry_id, _ in self._logs.chain(log, head.position, 0)]
-                views.trust.hold(log.log_id, 0, NO_PREV, ids)
-        for log in filter(_may_affect_nights, self._logs.by_id.values()):
-            for batch in self.batches(log.log_id, 1, self.held_seq(log.log_id)):
-                for index, fields in enumerate(batch.fields):
-                    if fields[KIND] in REPLAYED_KINDS:
-                        views.fold_control(batch.front(index + 1).tail(index), log.genesis)
-        fold_first_sales(self, self.batches)
-        self._copy_trust()
+        self._copy_revocations()
+        fold_closes(self.views, self.geneses, self.batches)
+        self._copy_distrust()
 
     def fold_activity(self) -> None:
         """After :meth:`fold_closes`, add when each device was running."""
@@ -118,20 +105,15 @@ class LedgerHoldings:
                     coverage.add(batch, log.genesis)
                 self._folded[log_id] = heads
                 after_log(heads[-1][0] + 1 - first_seq)
-        self._copy_trust()
+        self._copy_revocations()
+        self._copy_distrust()
 
-    def _copy_trust(self) -> None:
-        trust = self._logs.trust
-        for serial in trust.revocations.serials():
-            for statement in trust.revocations.holding(serial):
-                self.views.cards.revoke(statement)
+    def _copy_revocations(self) -> None:
+        revocations = self._logs.trust.revocations
+        for statement in (statement for serial in revocations.serials() for statement in revocations.holding(serial)):
+            self.views.cards.revoke(statement)
+
+    def _copy_distrust(self) -> None:
         for log_id, genesis in self.geneses.items():
-            if (from_seq := trust.contested_from(log_id)) is not None:
+            if (from_seq := self._logs.trust.contested_from(log_id)) is not None:
                 self.views.contest(log_id, genesis, from_seq)
-
-
-def _may_affect_nights(log: LedgerLog) -> bool:
-    """Exclude the large logs of acknowledgements. The gateways of early releases kept those in their control log."""
-    is_current = has_flag(log.genesis, LogFlag.READS_ACK_BATCHES)
-    has_role = bool(log.certificate.roles & {*SELLING, Role.MANAGER})
-    return log.lane is Lane.CONTROL and not is_acknowledgement_log(log.genesis) and (is_current or has_role)

@@ -15,13 +15,12 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.currency import Currency
 from mesh.core.text import encode_csv
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
-from mesh.errors import LocalError, PeerError, StorageError
-from mesh.shell.identity.keys import read_device_certificates
+from mesh.errors import LocalError, PeerError
 from mesh.shell.service.status_text import truncate
 from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, ReportedDay, read_journals
-from mesh.shell.storage.stored_state import open_stored_state
+from mesh.shell.storage.stored_finality import read_finality
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.night.provisional import Finality, find_finality, fold_first_sales
+from mesh.views.night.provisional import Finality
 from mesh.views.register import z_report
 from mesh.views.register.sales import (
     COLUMNS,
@@ -73,7 +72,7 @@ def report(
         if to_csv is not None:
             require_absent(to_csv)
         logs = read_journals(path, name, _format_hour)
-        finality = _read_finality(path)
+        finality = read_finality(path)
         for journal in logs.journals:
             if as_json:
                 _print_json(journal, logs, finality)
@@ -86,16 +85,6 @@ def report(
             if not as_json:
                 echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)
-
-
-def _read_finality(directory: Path) -> Finality:
-    root, certificate = read_device_certificates(directory)
-    try:
-        with open_stored_state(directory, certificate, root) as state:
-            fold_first_sales(state, state.batches)
-            return find_finality(state)
-    except (StorageError, PeerError):  # The readable part of a damaged store is still reported.
-        return Finality(is_provisional=True, awaited=())
 
 
 def _raise_if_inconsistent(logs: RegisterJournals) -> None:

@@ -3,23 +3,18 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import EntryBatch
-from mesh.core.kinds import SELLING, Lane
-from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.completeness import DeviceProgress, awaited_devices, measure_nights
 from mesh.views.night.holdings import LogExtents
 from mesh.views.night.nights import find_nights
 from mesh.views.night.report import DeviceState
 
 _NAMES_PER_CELL_MAX: Final = 10
-_OPENING_ENTRIES: Final = 8
-"""The first sale of a money log is nearly always among this many entries."""
 
 _Row: TypeAlias = Sequence[str | int]
 
@@ -84,14 +79,3 @@ def _reason(progress: DeviceProgress) -> WaitReason:
     if progress.state is not DeviceState.WRITTEN_OFF and (progress.missing_entries or progress.unaccounted_logs):
         return WaitReason.ENTRIES_MISSING
     return WaitReason.NOT_SETTLED
-
-
-def fold_first_sales(logs: LogExtents, batches: Callable[[bytes, int, int], Iterator[EntryBatch]]) -> None:
-    """Read each money log up to its first sale. :func:`find_finality` needs no more of it than that."""
-    closes = logs.views.closes
-    for log_id, genesis in closes.geneses.items():
-        if genesis.lane is Lane.MONEY and genesis.certificate.roles & SELLING:
-            for first_seq, last_seq in ((1, _OPENING_ENTRIES), (_OPENING_ENTRIES + 1, ENTRY_SEQ_MAX)):
-                pages = batches(log_id, first_seq, last_seq)
-                while not closes.has_sales(log_id) and (batch := next(pages, None)) is not None:
-                    closes.fold_money(batch)

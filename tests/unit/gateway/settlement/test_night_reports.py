@@ -20,6 +20,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.heartbeat import Heartbeat
 from mesh.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.shell.service.night import read_night
+from mesh.shell.storage import stored_finality
 from tests.closing_night import ClosingNight, tapmesh
 from tests.factory import NOON_MS, Wristband
 from tests.programs import eventually
@@ -75,6 +76,15 @@ def test_written_off_and_revoked_devices_are_not_awaited(event):
     event.office.append(Kind.REVOCATION, event.venue.revocation(event.till.device, (event.till, 1)))
     event.acknowledge()
     assert waiting_for(event, without=[event.bar]) == {}
+
+
+def test_register_report_waits_for_acknowledgements_however_old_they_are(event, monkeypatch):
+    monkeypatch.setattr(stored_finality, "_RECENT_ENTRIES", 1)
+    event.close(event.till, event.bar)
+    assert "provisional (not settled: Bar F, Till)" in tapmesh("report", event.replica(), "--of", "Till")
+    event.acknowledge()
+    event.logs[-1].append(Kind.ACK_BATCH, b"")
+    assert "is provisional" not in tapmesh("report", event.replica(), "--of", "Till")
 
 
 def test_name_of_a_missing_bar_is_no_formula(tmp_path):

@@ -1,0 +1,77 @@
+"""Decide from a device's stores whether its reports are final, quickly even without a checkpoint. Read-only."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Final
+
+from mesh.core.certificate import VenueRoot
+from mesh.core.chain import EntryBatch, parse_genesis
+from mesh.core.kinds import Lane
+from mesh.core.revocation import parse_revocation
+from mesh.errors import PeerError, StorageError
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.storage.replay import LogReplay
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.closes_only import fold_closes
+from mesh.views.night.provisional import Finality, WaitReason, find_finality
+
+_RECENT_ENTRIES: Final = 512
+"""This many entries at the end of an acknowledgement log usually supersede the others (docs/spec/settlement.md)."""
+
+
+class _StoredExtents:
+    """Implements `LogExtents`. Nothing is settled until acknowledgements are folded."""
+
+    def __init__(self, root: VenueRoot, stores: Iterable[BatchStore]) -> None:
+        self.views = DeviceViews(root)
+        self._logs: dict[bytes, LogReplay] = {}
+        for store in stores:
+            self._logs |= {log.log_id: LogReplay(store, log) for log in store.logs()}
+            for _, body in store.statements() if store.path.name == OWN_FILE else ():
+                self.views.trust.revoke(parse_revocation(body, root))
+        self._geneses = {log_id: parse_genesis(replay.log.genesis, root) for log_id, replay in self._logs.items()}
+        fold_closes(self.views, self._geneses, self._batches)
+        for log_id, replay in self._logs.items():
+            for fork in (branch for branch in replay.log.branches if branch.attached and branch.parent is not None):
+                self.views.trust.contest(log_id, fork.from_seq)
+
+    def held_seq(self, log_id: bytes) -> int:
+        branches = self._logs[log_id].log.branches if log_id in self._logs else ()
+        return max((branch.head.seq for branch in branches if branch.attached), default=-1)
+
+    def settled_seq(self, log_id: bytes) -> int:
+        self.views.receipts.verify(log_id)
+        return self.views.receipts.safe_seq(log_id)
+
+    def fold_acknowledgements(self, newest: int) -> None:
+        """Fold the `newest` entries of each control log."""
+        for log_id, genesis in self._geneses.items():
+            if genesis.lane is Lane.CONTROL:
+                for batch in self._batches(log_id, max(1, self.held_seq(log_id) - newest + 1), ENTRY_SEQ_MAX):
+                    self.views.receipts.fold_entries(batch, genesis)
+
+    def _batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+        return self._logs[log_id].read(first_seq, last_seq)
+
+
+def read_finality(directory: Path) -> Finality:
+    """The reports of a damaged store are provisional."""
+    root, _ = read_device_certificates(directory)
+    paths = [directory / name for name in (OWN_FILE, REPLICA_FILE) if (directory / name).exists()]
+    try:
+        with ExitStack() as files:
+            stores = (BatchStore(path, Durability.PROCESS, read_only=True) for path in paths)
+            logs = _StoredExtents(root, (files.enter_context(closing(store)) for store in stores))
+            logs.fold_acknowledgements(_RECENT_ENTRIES)
+            finality = find_finality(logs)
+            if {awaited.reason for awaited in finality.awaited} != {WaitReason.NOT_SETTLED}:
+                return finality
+            logs.fold_acknowledgements(ENTRY_SEQ_MAX)
+            return find_finality(logs)
+    except (StorageError, PeerError):
+        return Finality(is_provisional=True, awaited=())
