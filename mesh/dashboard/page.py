@@ -6,6 +6,7 @@ Elements that a viewer can open have an `id`, by which the browser keeps them op
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -16,7 +17,7 @@ from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.views.night.report import NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
-UNGROUPED_PROBLEMS_MAX: Final = 8
+PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
 _SIGNS: Final = {
     "green": ("M50 2a48 48 0 1 0 .01 0z", "M28 52 44 68 73 35"),
@@ -82,11 +83,16 @@ def _problems(report: NightReport) -> Markup:
 
 
 def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
-    if len(problems) <= UNGROUPED_PROBLEMS_MAX:
-        return [[problem] for problem in problems]
-    groups: dict[tuple[Severity, str], list[Problem]] = {}
-    for problem in problems:
-        groups.setdefault((problem.severity, problem.code), []).append(problem)
+    """Return one list for each row, folding the most frequent kinds until the rows fit."""
+    rows, folded = len(problems), set()
+    for kind, number in Counter((problem.severity, problem.code) for problem in problems).most_common():
+        if rows > PROBLEM_ROWS_MAX:
+            rows -= number - 1
+            folded.add(kind)
+    groups: dict[object, list[Problem]] = {}
+    for index, problem in enumerate(problems):
+        kind = problem.severity, problem.code
+        groups.setdefault(kind if kind in folded else index, []).append(problem)
     return list(groups.values())
 
 

@@ -61,6 +61,14 @@ def test_many_problems_of_one_kind_do_not_displace_the_others():
     assert len(items) + sum(len(item.findall(".//li")) for item in items) == len(report.problems)
 
 
+def test_only_as_many_kinds_are_folded_as_necessary():
+    problems = troubled_night().problems
+    items = parse(replace(troubled_night(), problems=problems + problems[-1:] * 3)).findall(
+        ".//*[@id='problems']/ol/li"
+    )
+    assert [item.find("details") is not None for item in items] == [False] * 5 + [True]
+
+
 def test_a_list_that_is_cut_says_so():
     problems = tuple(silence(bar(f"Bar {number}", "main")) for number in range(ROWS_MAX + 8))
     assert "7 more are not shown" in text_of(parse(replace(troubled_night(), problems=problems)), "problems")
