@@ -92,6 +92,12 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh log show 5f3a --dir ./bar-a --from 100 --to 120",
         "tapmesh log verify ./bar-a --root venue.pem",
     ),
+    "night": (
+        "tapmesh night --dir ./gateway",
+        "tapmesh night write-off 'Bar B' --venue ./event --reason 'fell into the lake'",
+        "tapmesh night close --dir ./gateway --out friday.zip",
+        "tapmesh night verify friday.zip --root venue.pem",
+    ),
     "node": ("tapmesh node run --dir ./spare --zone north",),
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",

@@ -30,7 +30,8 @@ def night_lines(report: NightReport) -> Iterator[str]:
         "Gateways": (_gateway_line(gateway, wording) for gateway in report.gateways),
         "Drawers": (_drawer_line(drawer, wording) for drawer in report.drawers),
         "Losses and suspense": (
-            f"{loss.account} {wording.money(loss.amount_minor)}: {loss.text}" for loss in report.losses
+            f"{loss.account.replace('_', ' ')} {wording.money(loss.amount_minor)}: {loss.text}"
+            for loss in report.losses
         ),
     }
     for title, lines in sections.items():
@@ -59,6 +60,8 @@ def _money_lines(report: NightReport, wording: Wording) -> Iterator[str]:
         "on phones": money.on_phones_minor,
         "at the gateway": money.at_gateway_minor,
         "in the ledger": money.in_ledger_minor,
+        "top-ups": money.top_ups_minor,
+        "  not in ledger": money.unsettled_top_ups_minor,
     }
     return (f"{place:<15} {wording.money(amount):>18}" for place, amount in places.items())
 

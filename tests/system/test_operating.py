@@ -43,6 +43,7 @@ ANSWERS: Final = {
     "float": "is in the drawer",
     "order": "hold a wristband",
     "cash": "change EUR 7.25",
+    "close": "The night is closed here",
     "count": f"DIFFERENCE{'0.00':>19}",
 }
 """Expected responses to the orders that need no wristband."""
@@ -227,11 +228,7 @@ class Machines:
     def type(self, machine: str, lines: list[str]) -> None:
         terminal = self.terminals[machine]
         for line in lines:
-            if line == "status":
-                terminal.type(line)
-                while " 0 to forward" not in terminal.until("to forward"):
-                    terminal.type(line)
-            elif (answer := ANSWERS.get(line.split()[0])) is not None:
+            if (answer := ANSWERS.get(line.split()[0])) is not None:
                 terminal.type(line)
                 terminal.until(answer)
             else:
@@ -281,6 +278,7 @@ def test_manual_runs_from_setup_to_closing(
     assert "1 codes for 4 devices" in printed
     assert "CANNOT BE KNOWN" in printed
     assert "2 taps of 1 cards" in printed
+    assert "COMPLETE: Night 1 is complete" in printed and "night-1.zip is valid" in printed
     assert "the books balance" in printed
     assert "every signature, role and link is valid" in printed
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ from mesh.views.night.nights import current_night, find_nights
 from mesh.views.night.presence import presence_section
 from mesh.views.night.presence_problems import presence_problems
 from mesh.views.night.report import (
+    DeviceState,
     EarlierNight,
     NightReport,
     Observer,
@@ -91,7 +93,15 @@ def _verdict(progress: NightProgress, earlier: Sequence[NightProgress]) -> str:
     if not total:
         return "No bar is known here"
     if complete < total:
-        return f"{complete} of {total} {'bar is' if total == 1 else 'bars are'} in"
+        states = Counter(device.state for device in progress.devices)
+        if states[DeviceState.CLOSED] or not states[DeviceState.ACTIVE]:
+            number, predicate = complete, "in"
+        elif states[DeviceState.SILENT]:
+            number, predicate = states[DeviceState.SILENT], "silent"
+        else:
+            number, predicate = states[DeviceState.ACTIVE], "open"
+        noun, verb = "bar" if total == 1 else "bars", "is" if 1 in {number, total} else "are"
+        return f"{number} of {total} {noun} {verb} {predicate}"
     if not all(one.is_complete for one in earlier):
         return "An earlier night is incomplete"
     return f"Night {progress.night.number} is complete"
