@@ -10,6 +10,7 @@ import pytest
 
 from mesh.dashboard import feed
 from mesh.dashboard.cli import NICENESS
+from mesh.dashboard.page import PROBLEM_ROWS_MAX
 from mesh.dashboard.server import TOKEN_FILE
 from mesh.errors import StorageError
 from mesh.shell.net.network import Endpoint
@@ -44,13 +45,11 @@ def wait_for_headline(page, text):
 
 
 def test_problems_and_remedies_fit_the_first_screen_at_six_readers_and_at_200(browser, tmp_path):
-    reports = [troubled_night()]
+    reports = [complete_night()]
     with serving(tmp_path, lambda: reports[-1]) as endpoint:
         page = open_page(browser, f"{endpoint.url}#{endpoint.token}")
-        for report in (
-            troubled_night(),
-            festival_night("The cocktail bar between the lake and the stage {}", "W" * 30 + "{}"),
-        ):
+        longest = replace(troubled_night(), problems=(troubled_night().problems * 2)[:PROBLEM_ROWS_MAX])
+        for report in (longest, festival_night("The cocktail bar between the lake and the stage {}", "W" * 30 + "{}")):
             reports.append(report)
             wait_for_headline(page, report.verdict)
             for size in (PHONE, DESKTOP):
