@@ -99,7 +99,3 @@ class HeartbeatsView:
                     time_ms, heartbeat = log.newest[2], decode_heartbeat(log.newest[3])
                     self._decoded[log_id] = LogHeartbeats(log_id, genesis, time_ms, heartbeat, tuple(sorted(contacts)))
                 yield self._decoded[log_id]
-
-    def money_heads(self) -> Iterator[tuple[int, bytes, int]]:
-        """Yield the author's serial, and the id and last seq of the money log that each newest heartbeat names."""
-        return ((log.device.serial, *log.newest.money) for log in self.logs() if log.newest.money is not None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import permutations
 from typing import Any, Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
@@ -159,11 +160,12 @@ def _courier_devices(
     devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], links: Iterable[Link]
 ) -> Iterator[Courier]:
     """Yield the couriers that have been heard. They do not report which entries they carry."""
-    linked = {int(serial) for link in links for serial in (link.first, link.second)}
+    peers = {int(one): int(other) for link in links for one, other in permutations((link.first, link.second))}
     for device in devices:
         evidence = presence[device.serial]
         if Role.COURIER in device.roles and evidence.heard_ms is not None:
-            yield Courier(device.name, evidence.zone, evidence.heard_ms, (), device.serial in linked)
+            zone = presence[peers.get(device.serial, device.serial)].zone  # Its own heartbeat may predate its arrival.
+            yield Courier(device.name, zone or evidence.zone, evidence.heard_ms, (), device.serial in peers)
 
 
 def _tap_latency(views: DeviceViews) -> TapLatency | None:
