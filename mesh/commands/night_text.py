@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.views.night.report import DeviceState, Drawer, Gateway, NightReport, Presence, SellingDevice, Severity
 from mesh.views.night.wording import Wording
 
+_ROUTINE_LINES_MAX: Final = 20
 _MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
 
 
@@ -24,11 +25,13 @@ def night_lines(report: NightReport) -> Iterator[str]:
     sections = {
         "Problems, worst first": _problem_lines(report),
         "Where the event's money is": _money_lines(report, wording),
-        f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": (
-            _bar_line(bar, wording) for bar in sorted(report.devices, key=lambda bar: bar.is_complete)
+        f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged(
+            [(_bar_line(bar, wording), bar.is_complete) for bar in report.devices], "that are in"
         ),
         "Gateways": (_gateway_line(gateway, wording) for gateway in report.gateways),
-        "Drawers": (_drawer_line(drawer, wording) for drawer in report.drawers),
+        "Drawers": _abridged(
+            [(_drawer_line(one, wording), one.difference_minor == 0) for one in report.drawers], "without a difference"
+        ),
         "Losses and suspense": (
             f"{loss.account.replace('_', ' ')} {wording.money(loss.amount_minor)}: {loss.text}"
             for loss in report.losses
@@ -37,6 +40,13 @@ def night_lines(report: NightReport) -> Iterator[str]:
     for title, lines in sections.items():
         if body := [f"  {line}" for line in lines]:
             yield from ("", title, *body)
+
+
+def _abridged(rows: Sequence[tuple[str, bool]], routine: str) -> Iterator[str]:
+    """Yield the lines that need attention, then the routine ones, which are marked True, or only their number."""
+    yield from (line for line, is_routine in rows if not is_routine)
+    others = [line for line, is_routine in rows if is_routine]
+    yield from others if len(others) <= _ROUTINE_LINES_MAX else [f"{len(others)} {routine}; --json lists them"]
 
 
 def _source(report: NightReport, wording: Wording) -> str:
