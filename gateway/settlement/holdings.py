@@ -5,16 +5,17 @@ The entries are folded into the same views as on a device, so that both use one 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
 from gateway.settlement.logs import LedgerLog, LedgerLogs
-from gateway.settlement.rows import LedgerRows
+from gateway.settlement.rows import LedgerDamaged, LedgerRows
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Lane
 from mesh.device.coverage import Coverage
+from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.closes_only import fold_closes
@@ -57,7 +58,7 @@ class LedgerHoldings:
             for start in range(first_seq, end, BATCH_ENTRIES_MAX):
                 page = self._logs.chain(log, tip, start, entries_max=min(BATCH_ENTRIES_MAX, end - start))
                 if entries := [data for entry_id, data in page if entry_id not in seen]:
-                    yield validate_batch(log_id, entries)
+                    yield _validate_stored(log_id, entries)
                 if log.is_forked:
                     seen.update(entry_id for entry_id, _ in page)
 
@@ -117,3 +118,12 @@ class LedgerHoldings:
         for log_id, genesis in self.geneses.items():
             if (from_seq := self._logs.trust.contested_from(log_id)) is not None:
                 self.views.contest(log_id, genesis, from_seq)
+
+
+def _validate_stored(log_id: bytes, entries: Sequence[bytes]) -> EntryBatch:
+    try:
+        return validate_batch(log_id, entries)
+    except PeerError as error:
+        raise LedgerDamaged(
+            f"the ledger's copy of log {log_id.hex()} is corrupt ({error}): restore a backup"
+        ) from error

@@ -137,5 +137,8 @@ def test_overselling_is_reported_with_the_online_order(tmp_path: Path) -> None:
     assert (beer["sold"], beer["left"], beer["oversold"], fries["left"]) == (3, 0, 0, 10)
     files = [tmp_path / "stock-left.csv", tmp_path / "sales.csv"]
     run_ok(SETTLEMENT, "stock", "--dir", tmp_path / "settlement", "--csv", files[0], "--sales", files[1])
-    assert files[0].read_text("utf-8-sig").splitlines()[1] == "Bar A,Beer,3,3,0,0,0,"
-    assert files[1].read_text("utf-8-sig").splitlines()[1:] == ["Bar A,Beer,1,,2,0", "Bar A,Beer,2,,1,0"]
+    assert files[0].read_text("utf-8-sig").splitlines()[1] == "Bar A,Beer,3,3,0,0,0,,waiting for Bar A"
+    assert files[1].read_text("utf-8-sig").splitlines()[1:] == [
+        "Bar A,Beer,1,,2,0,waiting for Bar A",
+        "Bar A,Beer,2,,1,0,waiting for Bar A",
+    ]

@@ -6,6 +6,7 @@ import shutil
 from contextlib import closing
 from dataclasses import replace
 
+import apsw
 import pytest
 import trio
 
@@ -92,6 +93,13 @@ def test_name_of_a_missing_bar_is_no_formula(tmp_path):
     event.close(event.till)
     tapmesh("settlement", "takings", "--dir", event.upload(), "--wristbands", tmp_path / "left.csv")
     assert (tmp_path / "left.csv").read_text("utf-8-sig").splitlines()[1].endswith(",35.00,waiting for =1+1")
+
+
+def test_damaged_ledger_is_not_archived(event):
+    with closing(apsw.Connection(str(event.upload() / DATABASE_FILE))) as db:
+        db.execute("UPDATE entry SET data = ? WHERE id = ?", (event.till.entries[1], event.bar.head_id))
+    error = tapmesh("night", "close", event.ledger, "--incomplete", "--out", event.directory / "night.zip", code=4)
+    assert "restore a backup" in error and not [*event.directory.glob("*night*")]
 
 
 def test_losses_have_reasons_and_sum_to_their_accounts(event):
