@@ -2,8 +2,7 @@
 
 ::
 
-    body    = [next_s, skew_s, zone, money, [link, ...], [contact, ...], uplink]
-    money   = [log_id(16), seq] or null
+    body    = [next_s, skew_s, zone, [link, ...], [contact, ...], uplink]
     link    = [key_id(4), lag_entries]
     contact = [type, id, age_s]
     uplink  = [down_s or null, unforwarded_entries] or null
@@ -18,7 +17,6 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.courier_pickup import PHONE_ID_BYTES
 from mesh.entries.definition import DisplayValue, EntryDefinition
@@ -26,7 +24,6 @@ from mesh.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.entries.wristband_record import KEY_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import (
-    ENTRY_SEQ_MAX,
     HEARTBEAT_BYTES_MAX,
     HEARTBEAT_CONTACTS_MAX,
     HEARTBEAT_INTERVAL_S_MAX,
@@ -79,8 +76,6 @@ class Heartbeat:
     zone: str
     skew_s: int = 0
     """How far the author's clock is ahead of its neighbours' clocks."""
-    money: tuple[bytes, int] | None = None
-    """The log id and last seq of the author's current money log."""
     links: tuple[PeerLink, ...] = ()
     contacts: tuple[PastContact, ...] = ()
     """The contacts that ended since the previous heartbeat."""
@@ -89,16 +84,16 @@ class Heartbeat:
 
     def encode(self) -> bytes:
         contacts = [(int(contact.type), contact.party, contact.age_s) for contact in self.contacts]
-        return encode([self.next_s, self.skew_s, self.zone, self.money, self.links, contacts, self.uplink])
+        return encode([self.next_s, self.skew_s, self.zone, self.links, contacts, self.uplink])
 
 
 def decode_heartbeat(body: bytes) -> Heartbeat:
     """Decode and validate a HEARTBEAT body, or raise :class:`BadHeartbeat` or another `PeerError`."""
     match decode_array(body, bytes_max=HEARTBEAT_BYTES_MAX):
-        case [next_s, skew_s, str(zone), money, list(links), list(contacts), uplink]:
+        case [next_s, skew_s, str(zone), list(links), list(contacts), uplink]:
             pass
         case _:
-            raise BadHeartbeat("a HEARTBEAT body must be [next, skew, zone, money, links, contacts, uplink]")
+            raise BadHeartbeat("a HEARTBEAT body must be [next, skew, zone, links, contacts, uplink]")
     if not is_int_in(next_s, 1, HEARTBEAT_INTERVAL_S_MAX) or not is_int_in(skew_s, -_SKEW_S_MAX, _SKEW_S_MAX):
         raise BadHeartbeat("a heartbeat's interval or clock skew is out of range")
     if len(zone) > ZONE_CHARS_MAX or not zone.isprintable():
@@ -109,21 +104,10 @@ def decode_heartbeat(body: bytes) -> Heartbeat:
         next_s,
         zone,
         skew_s,
-        _parse_money(money),
         tuple(map(_parse_link, links)),
         tuple(map(_parse_contact, contacts)),
         _parse_uplink(uplink),
     )
-
-
-def _parse_money(value: Value) -> tuple[bytes, int] | None:
-    match value:
-        case None:
-            return None
-        case [log_id, seq] if is_bytes_of(log_id, LOG_ID_BYTES) and is_int_in(seq, 0, ENTRY_SEQ_MAX):
-            return log_id, seq
-        case _:
-            raise BadHeartbeat("a money head must be [log id(16), seq] or null")
 
 
 def _parse_link(value: Value) -> PeerLink:
@@ -159,12 +143,11 @@ def _parse_uplink(value: Value) -> UplinkState | None:
 
 
 def _show(heartbeat: Heartbeat) -> dict[str, DisplayValue]:
-    money, uplink = heartbeat.money, heartbeat.uplink
+    uplink = heartbeat.uplink
     return {
         "next_s": heartbeat.next_s,
         "skew_s": heartbeat.skew_s,
         "zone": heartbeat.zone,
-        "money": None if money is None else {"log": money[0].hex(), "seq": money[1]},
         "links": [{"key_id": link.peer.hex(), "lag_entries": link.lag_entries} for link in heartbeat.links],
         "contacts": [
             {"type": contact.type.name.lower(), "id": contact.party.hex(), "age_s": contact.age_s}

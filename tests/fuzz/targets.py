@@ -127,7 +127,6 @@ HEARTBEAT = Heartbeat(
     21,
     "north",
     -3,
-    (bytes(16), 7),
     (PeerLink(b"peer", 2),),
     (PastContact(ContactType.LOST, b"lost", 4), PastContact(ContactType.PHONE, bytes(8), 9)),
     UplinkState(30, 12),

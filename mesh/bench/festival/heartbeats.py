@@ -37,7 +37,6 @@ class Heartbeats:
         heartbeat = Heartbeat(
             next_s,
             MAIN_ZONE,
-            money=None if (log := device.money_log) is None else (log.log_id, log.seq),
             links=tuple(PeerLink(peer.key_id, 0) for peer in others[:_PEERS]),
             uplink=UplinkState(None, 0) if Role.GATEWAY in device.certificate.roles else None,
         )

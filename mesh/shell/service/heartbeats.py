@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -102,7 +101,5 @@ def _append(heartbeat: Heartbeat, writer: LogWriter, *, was_shut_down: bool) -> 
     # A reader's directory is open in a program that does not sell. A new log would make its bar count as open.
     if was_shut_down and writer.head(Lane.CONTROL) is None:
         return False
-    if (money := writer.head(Lane.MONEY)) is not None:
-        heartbeat = replace(heartbeat, money=(money.log_id, money.seq))
     writer.append(Lane.TELEMETRY, Kind.HEARTBEAT, heartbeat.encode())
     return True

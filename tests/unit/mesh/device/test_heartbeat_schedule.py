@@ -12,7 +12,7 @@ from mesh.limits import QUOTA_WARN_SHARE
 from tests.factory import LogWriter, Venue
 
 BAR = Venue().device("bar", Role.READER)
-TYPICAL = Heartbeat(600, "main stage", money=(bytes(16), 2000), links=(PeerLink(b"peer", 3),) * 6)
+TYPICAL = Heartbeat(600, "main stage", links=(PeerLink(b"peer", 3),) * 6)
 ENTRY_BYTES = len(LogWriter(BAR, Lane.TELEMETRY).append(Kind.HEARTBEAT, TYPICAL.encode())) + 1
 DAY_S = 86_400
 

@@ -39,9 +39,9 @@ def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbea
             for number in range(200):
                 device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
             device.uplinks.append(uplink := SimpleNamespace(reached=True, remaining=lambda: 4))
-            sale = await device.append(Lane.MONEY, Kind.SALE, b"")
+            await device.append(Lane.MONEY, Kind.SALE, b"")
             await trio.sleep(100)
-            assert (newest(device).next_s, newest(device).money) == (80, (sale.log_id, 1))
+            assert newest(device).next_s == 80
             assert newest(device).uplink == UplinkState(None, 4)
             uplink.reached = False
             await trio.sleep(6)
