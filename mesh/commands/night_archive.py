@@ -58,7 +58,14 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
             out = out or Path(f"night-{report.night}{'' if report.is_complete else '-incomplete'}.zip")
             with _listing_what_is_missing(), progress_bar("archiving") as on_progress:
                 checked = write_archive(
-                    out, identity, holdings, report, night_lines, allow_incomplete=incomplete, on_progress=on_progress
+                    out,
+                    identity,
+                    holdings,
+                    report,
+                    night_lines,
+                    allow_incomplete=incomplete,
+                    live=live,
+                    on_progress=on_progress,
                 )
             echo_lines(_written_lines(out, checked))
             is_published = end_night(path, holdings, report)

@@ -61,6 +61,7 @@ def test_archive_is_complete_once_the_dead_reader_has_returned(tmp_path, hsm):  
         assert refusal.returncode == 2 and "Bar B" in refusal.stderr
         first = close(gate, "first.zip", "--incomplete")
         assert (first["is_complete"], first["report"]["money"]["in_ledger_minor"]) == (False, 500)
+        assert first["report"]["observer"]["is_running"] and first["report"]["gateways"][0]["presence"]["is_active"]
 
         b.start(peer_option(gateway), nfc=False).until("closed")
         for directory in (gate, ledger):

@@ -17,12 +17,13 @@ from mesh.errors import LocalError, PeerError, StorageError
 from mesh.shell.archive.container import BadArchive, create_signed_zip, open_signed_zip
 from mesh.shell.archive.holdings import ArchiveHoldings
 from mesh.shell.archive.logs import archived_log_ids, log_member, write_log
-from mesh.shell.archive.manifest import Manifest, decode_manifest, encode_manifest
+from mesh.shell.archive.manifest import Manifest, decode_manifest, encode_manifest, linked_peers
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.system.files import require_absent
 from mesh.views.night.assemble import NoSuchNight, night_report
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.presence import LiveStatus
 from mesh.views.night.report import NightReport, Severity
 from mesh.views.tables import Tables
 
@@ -107,6 +108,7 @@ def write_archive(
     format_report: Callable[[NightReport], Iterable[str]],
     *,
     allow_incomplete: bool,
+    live: LiveStatus | None = None,
     on_progress: Progress = lambda done, total: None,
 ) -> CheckedArchive:
     """Create the archive of the night that `report` describes, durably and atomically, with all stored entries."""
@@ -117,8 +119,8 @@ def write_archive(
     with create_signed_zip(path, identity.certificate, identity.signer.sign) as archive:
         try:
             withheld = [entry for log_id in sorted(holdings.geneses) for entry in write_log(archive, holdings, log_id)]
-            encoded = encode_manifest(Manifest(report.night, report.unix_ms, config, tuple(withheld)))
-            archive.writestr(MANIFEST, encoded)
+            manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), linked_peers(live))
+            archive.writestr(MANIFEST, encode_manifest(manifest))
             with _replay(archive, identity.root, identity.certificate, on_progress) as (archived, checked):
                 _require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
                 if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
@@ -168,7 +170,7 @@ def _replay(
 
         holdings.load(after_log)
         try:
-            report = night_report(holdings, manifest.unix_ms, None, manifest.night)
+            report = night_report(holdings, manifest.unix_ms, manifest.live_status(signer), manifest.night)
         except NoSuchNight as error:
             raise BadArchive(f"its entries do not reach night {manifest.night}") from error
         untrusted = tuple(sorted({holdings.geneses[log_id].certificate.name for log_id in holdings.untrusted_from}))

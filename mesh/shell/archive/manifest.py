@@ -1,19 +1,23 @@
-"""``manifest.json``: the facts that a verifier cannot take from the entries, because it lacks those with secrets."""
+"""``manifest.json``: the facts that a verifier cannot take from the archived entries."""
 
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import asdict, dataclass, fields
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
 from mesh.shell.archive.container import BadArchive
 from mesh.views.config.document import VenueConfig
+from mesh.views.night.presence import LiveStatus
 
 _Value = TypeVar("_Value")
+_SERIAL: Final = re.compile(r"[0-9]{1,50}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,12 @@ class WithheldEntry:
 
 
 @dataclass(frozen=True, slots=True)
+class LinkedPeer:
+    serial: str
+    lag_entries: int
+
+
+@dataclass(frozen=True, slots=True)
 class Manifest:
     night: int
     unix_ms: int
@@ -35,6 +45,26 @@ class Manifest:
     config: VenueConfig
     """Only the settings that affect the report are encoded; never the keys."""
     withheld: tuple[WithheldEntry, ...]
+    peers: tuple[LinkedPeer, ...] | None
+    """The signer's links at that time; None if its program was not running."""
+
+    def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
+        """Return as much of the signer's status document as the report needs."""
+        if self.peers is None:
+            return None
+        peers = [
+            {"serial": one.serial, "zone": None, "they_lack": {"entries": one.lag_entries}, "we_lack": {"entries": 0}}
+            for one in self.peers
+        ]
+        return {"serial": str(signer.serial), "zone": None, "peers": peers}
+
+
+def linked_peers(live: LiveStatus | None) -> tuple[LinkedPeer, ...] | None:
+    if live is None:
+        return None
+    return tuple(
+        LinkedPeer(peer["serial"], peer["they_lack"]["entries"] + peer["we_lack"]["entries"]) for peer in live["peers"]
+    )
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
@@ -51,12 +81,13 @@ def encode_manifest(manifest: Manifest) -> bytes:
             "per_tap_cap_minor": config.per_tap_cap_minor,
             "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
         },
+        "peers": None if manifest.peers is None else [asdict(peer) for peer in manifest.peers],
         "withheld": [asdict(entry) for entry in manifest.withheld],
     }
     return json.dumps(document, indent=1, default=bytes.hex).encode() + b"\n"
 
 
-def decode_manifest(document: object) -> Manifest:
+def decode_manifest(document: dict[str, Any]) -> Manifest:
     """Validate the parsed JSON, or raise :class:`BadArchive`. Unknown keys are ignored."""
     withheld = (
         WithheldEntry(
@@ -69,7 +100,15 @@ def decode_manifest(document: object) -> Manifest:
         for one in _field(document, "withheld", list)
     )
     config = _decode_settings(_field(document, "settings", dict))
-    return Manifest(_number(document, "night", 1), _number(document, "unix_ms"), config, tuple(withheld))
+    peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
+    return Manifest(_number(document, "night", 1), _number(document, "unix_ms"), config, tuple(withheld), peers)
+
+
+def _decode_peer(peer: object) -> LinkedPeer:
+    serial = _field(peer, "serial", str)
+    if not _SERIAL.fullmatch(serial):
+        raise _invalid("serial")
+    return LinkedPeer(serial, _number(peer, "lag_entries"))
 
 
 def _decode_settings(settings: dict[str, Any]) -> VenueConfig:

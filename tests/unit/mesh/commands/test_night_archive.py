@@ -145,6 +145,7 @@ def test_signer_cannot_misstate_the_entries(event, archive):
         ({"report.json": "[" * 100_000}, "not a JSON object"),
         ({"manifest.json": json.dumps({**manifest, "night": 2})}, "do not reach night 2"),
         ({"manifest.json": json.dumps({**manifest, "settings": {"limits": {}, "name": "\x1b"}})}, "no valid 'name'"),
+        ({"manifest.json": json.dumps({**manifest, "peers": [{"serial": "x"}]})}, "no valid 'serial'"),
         ({"manifest.json": None}, "has no manifest.json"),
         ({"../notes.txt": ""}, "should not contain"),
     ):
