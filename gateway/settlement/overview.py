@@ -7,8 +7,8 @@ from typing import Final
 
 from gateway.settlement.holdings import LedgerHoldings
 from mesh.core.kinds import Role
-from mesh.views.monitoring.liveness import Liveness
 from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.night.liveness import Liveness
 from mesh.views.night.provisional import WaitReason, find_finality
 
 _NO_DEVICE: Final = 0

@@ -93,7 +93,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh log verify ./bar-a --root venue.pem",
     ),
     "night": (
-        "tapmesh night --dir ./gateway",
+        "tapmesh night show --dir ./gateway",
         "tapmesh night write-off 'Bar B' --venue ./event --reason 'fell into the lake'",
         "tapmesh night close --dir ./gateway --out friday.zip",
         "tapmesh night verify friday.zip --root venue.pem",

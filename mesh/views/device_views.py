@@ -27,13 +27,13 @@ from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.rules_version import RulesView
 from mesh.views.membership.trust import TrustView
+from mesh.views.monitoring.closes import ClosesView, Signed
 from mesh.views.monitoring.couriers import PickupsView
 from mesh.views.monitoring.heartbeats import HeartbeatsView
 from mesh.views.monitoring.latency import TapDurationsView
 from mesh.views.monitoring.open_bars import OpenBarsView
 from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
-from mesh.views.night.closes import ClosesView, Signed
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.sales.running_totals import RunningTotalsView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView

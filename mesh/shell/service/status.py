@@ -36,8 +36,8 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
 from mesh.version import VERSION
 from mesh.views.device_views import DeviceViews
-from mesh.views.monitoring.liveness import Liveness
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.views.night.liveness import Liveness
 from mesh.views.wristbands.number import wristband_number
 
 STATUS_VERSION: Final = 1

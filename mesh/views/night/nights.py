@@ -24,7 +24,7 @@ from mesh.entries.night import (
     serial_suffix,
 )
 from mesh.views.device_views import DeviceViews
-from mesh.views.night.closes import Signed
+from mesh.views.monitoring.closes import Signed
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,8 @@ from mesh.entries.heartbeat import ContactType
 from mesh.entries.latency_body import Distribution
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.views.device_views import DeviceViews
-from mesh.views.monitoring.liveness import DeviceLiveness, Liveness
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.liveness import DeviceLiveness, Liveness
 from mesh.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
 
 LiveStatus: TypeAlias = Mapping[str, Any]
