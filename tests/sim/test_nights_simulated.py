@@ -13,6 +13,7 @@ from mesh.views.night.report import DeviceState
 SCENARIO = find_scenario("three-nights")
 
 
+@pytest.mark.proves("B7")
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 21))])
 def test_complete_is_never_reported_while_a_sale_is_missing(seed):
     result = play(SCENARIO, seed)
