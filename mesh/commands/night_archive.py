@@ -69,6 +69,8 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
                 )
             echo_lines(_written_lines(out, checked))
             is_published = end_night(path, holdings, report)
+    if report.is_complete:
+        return
     if not is_published:
         echo("The settlement service cannot tell readers to close. For that, close the night on a gateway.")
     elif live is None:

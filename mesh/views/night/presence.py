@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Any, Final, TypeAlias
 
@@ -61,7 +61,7 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     links = _links(devices, liveness, live, now_ms)
     return PresenceSection(
         devices=devices,
-        gateways=tuple(_gateways(in_use, devices, liveness)),
+        gateways=tuple(_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)),
         links=links,
         couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
         latency=_tap_latency(views),
@@ -104,6 +104,14 @@ def _gateways(
             yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
         elif Role.GATEWAY in device.roles:
             yield Gateway(name, serial, evidence, None, None, None)
+
+
+def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
+    """The observer's program knows that its uplink is back before its next heartbeat says so."""
+    upstreams = live.get("upstreams") if live is not None and live["serial"] == gateway.serial else None
+    if gateway.uplink_up is not False or not upstreams or not all(upstream["reached"] for upstream in upstreams):
+        return gateway
+    return replace(gateway, uplink_up=True, uplink_down_since_ms=None, unforwarded_entries=None)
 
 
 def _links(

@@ -228,6 +228,14 @@ def test_latency_counts_each_tap_once_and_ignores_malformed_entries():
     assert (latency.p50_ms, latency.p99_ms) == pytest.approx((50, 200), rel=0.021)
 
 
+@pytest.mark.parametrize("is_reached", [True, False])
+def test_running_gateway_knows_its_uplink_better_than_its_last_heartbeat(is_reached):
+    site = Site(GATE)
+    site.beat(GATE, 0, uplink=UplinkState(30, 12))
+    (gateway,) = site.section(5, status(GATE, A, upstreams=[{"reached": is_reached}])).gateways
+    assert gateway.uplink_up is is_reached
+
+
 def test_gateway_failure_blocks_only_without_another_uplink():
     site, live = Site(A), status(A, B)
     site.beat(GATE, 0, uplink=UplinkState(30, 12))
