@@ -18,6 +18,8 @@ from mesh.views.membership.trust import TrustView
 from mesh.views.tables import Table, Tables
 
 _Body = TypeVar("_Body")
+CLOSES_PER_DEVICE_MAX: Final = 1000
+"""This bounds the number of nights that a stolen key can begin. An honest device exhausts its money logs first."""
 _SALE_KINDS: Final = frozenset({Kind.TAP, Kind.SALE})
 
 
@@ -89,7 +91,7 @@ class ClosesView:
         shutdowns = {end.log_id: end for end in self._trusted(self._shutdowns.get(serial, {}).values())}
         closes += [self._as_close(end) for log_id, end in shutdowns.items() if log_id not in with_close]
         rank = {log_id: index for index, log_id in enumerate(self._oldest_first({close.log_id for close in closes}))}
-        return sorted(closes, key=lambda close: (rank[close.log_id], close.seq))
+        return sorted(closes, key=lambda close: (rank[close.log_id], close.seq))[:CLOSES_PER_DEVICE_MAX]
 
     def night_ends(self) -> list[NightEndBody]:
         return [end.body for end in self._trusted(self._night_ends.values())]

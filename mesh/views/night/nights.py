@@ -164,7 +164,8 @@ class _Cursor:
         self._write_off = next((one for one in history.write_offs if one.body.night in {night, EVERY_NIGHT}), None)
         self._until_ms = next((one.time_ms for one in history.write_offs if one.body.night == night), None)
         """A device that is written off for this night only does its further business in the next."""
-        self._candidates = [close for close in history.closes if self._may_close(close, begun)]
+        self._candidates = (close for close in history.closes if self._may_close(close, begun))
+        self.close = next(self._candidates, None)
 
     def _may_close(self, close: Signed[CloseBody], begun: set[bytes] | None) -> bool:
         """An idle shutdown between two nights must not pass for the close of the second."""
@@ -173,17 +174,13 @@ class _Cursor:
         has_sold = self.history.names_sales(close)
         return begun is None or close.body.is_final or has_sold or not begun.isdisjoint(close.body.seen_logs())
 
-    @property
-    def close(self) -> Signed[CloseBody] | None:
-        return self._candidates[0] if self._candidates else None
-
     def include(self, prefix: bytes) -> bool:
         """Pass over the shutdowns that do not name a log, which need not be stored. Return True if there was one."""
         before = self.close
         while prefix not in self.history.taken and (close := self.close) is not None and not close.body.is_final:
             if any(head.log_id.startswith(prefix) for head in close.body.money):
                 break
-            del self._candidates[0]
+            self.close = next(self._candidates, None)
         return self.close is not before
 
     def finish(self) -> DeviceNight:

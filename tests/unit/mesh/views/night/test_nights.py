@@ -315,6 +315,16 @@ def test_verdict_with_any_logs_missing_covers_every_sale_before_its_closes(event
                 assert all(log.log_id in replica.held for log in bar.logs[:closed_in] if log in bar.sold_in)
 
 
+def test_closes_beyond_the_limit_begin_no_night(event, bars, monkeypatch):
+    monkeypatch.setattr("mesh.views.monitoring.closes.CLOSES_PER_DEVICE_MAX", 3)
+    control = bars[0].stop(is_final=True)
+    for number in range(10):
+        control.append(
+            Kind.CLOSE, CloseBody(True, (KnownHead(bytes([number]) * 16, 1, bytes(32)),), True, b"").encode()
+        )
+    assert len(event.replica().nights()) == 3
+
+
 def test_largest_close_fits_into_an_entry():
     heads = tuple(KnownHead(bytes(16), ENTRY_SEQ_MAX, bytes(32)) for _ in range(KNOWN_HEADS_MAX))
     body = CloseBody(True, heads, True, bytes(16 * 1024)).encode()
