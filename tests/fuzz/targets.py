@@ -296,7 +296,7 @@ PLAIN: Final = {
         bytes_max=256,
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
-    "case_decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
+    "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),
     "sale": Target(lambda data: decode_sale(data).encode(), (SALE.encode(),), bytes_max=1024),
     "stock": Target(
