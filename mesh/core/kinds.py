@@ -66,6 +66,8 @@ class Kind(IntEnum):
     """A manager's decision to stop waiting for a selling device; control lane."""
     CASE_DECISION = 30
     """A manager's decision to unblock, credit or write off a double spend; control lane."""
+    PRINT = 31
+    """A customer receipt was printed, as the original or as a numbered copy; money lane."""
     LATENCY = 32
     """Histograms of a reader's tap latency by stage; telemetry lane."""
     HEARTBEAT = 33

@@ -23,6 +23,7 @@ from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
+from mesh.entries.receipt_print import PRINT
 from mesh.entries.reimbursement import BORNE
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
@@ -39,7 +40,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION),
-    *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT),
+    *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
     *(LATENCY, HEARTBEAT),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

@@ -77,6 +77,7 @@ from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_dec
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.receipt_print import PrintBody, decode_print
 from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
 from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
@@ -299,6 +300,9 @@ PLAIN: Final = {
     "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),
     "sale": Target(lambda data: decode_sale(data).encode(), (SALE.encode(),), bytes_max=1024),
+    "print": Target(
+        lambda data: decode_print(data).encode(), (PrintBody(bytes(16), 412, 1, 7).encode(),), bytes_max=64
+    ),
     "stock": Target(
         lambda data: decode_delivery(data).encode(),
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),

@@ -42,6 +42,7 @@ from tests.vectors.acknowledgement_batches import batch_vectors
 from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors
 from tests.vectors.parcels import parcel_vectors
+from tests.vectors.prints import print_vectors
 from tests.vectors.revocations import revocation_vectors
 from tests.vectors.successions import succession_vectors
 from tests.vectors.taps import tap_vectors
@@ -504,6 +505,7 @@ def make() -> dict[str, str]:
         "check.json": check_vectors(SETTLEMENT, BAR_A),
         "fiscal_mark.json": fiscal_mark_vectors(SETTLEMENT, BAR_A),
         "succession.json": succession_vectors(SETTLEMENT, BAR_A),
+        "print.json": print_vectors(),
         "ack_batch.json": batch_vectors(SETTLEMENT, BAR_A),
         "parcel.json": parcel_vectors(VENUE, STRANGERS, World().bar_a, World().bar_b),
     }

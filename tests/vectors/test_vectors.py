@@ -23,6 +23,7 @@ import mesh.core.revocation
 import mesh.core.settlement_signature
 import mesh.core.succession
 import mesh.courier.parcels
+import mesh.entries.receipt_print
 import mesh.errors
 import mesh.replication.events
 import mesh.replication.messages
@@ -38,6 +39,7 @@ from mesh.core.online_check import decode_check_request, verify_check_response
 from mesh.core.revocation import parse_revocation
 from mesh.core.succession import verify_succession
 from mesh.courier.parcels import decrypt_chunk, encrypt_chunk, parse_chunk_name
+from mesh.entries.receipt_print import PrintBody, decode_print
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
 from mesh.errors import PeerError
@@ -57,6 +59,7 @@ FILES: Final = (
     "check.json",
     "fiscal_mark.json",
     "succession.json",
+    "print.json",
     "ack_batch.json",
     "parcel.json",
 )
@@ -80,6 +83,7 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
         mesh.courier.parcels,
         mesh.core.succession,
         mesh.core.acknowledgement_batch,
+        mesh.entries.receipt_print,
         mesh.errors,
         mesh.views.wristbands.evidence,
     )
@@ -341,6 +345,19 @@ def test_acknowledgement_batch_is_refused(vector):
     root = parse_venue_root(bytes.fromhex(VECTORS["ack_batch.json"]["root"]))
     with refused(vector):
         verify_acknowledgement_batch(bytes.fromhex(vector["batch"]), root)
+
+
+@pytest.mark.parametrize("vector", VECTORS["print.json"]["valid"], ids=lambda vector: vector["name"])
+def test_print_matches_its_vector(vector):
+    body = PrintBody(bytes.fromhex(vector["sale"]), vector["receipt"], vector["copy"], vector["cashier"])
+    assert decode_print(bytes.fromhex(vector["body"])) == body
+    assert body.encode().hex() == vector["body"]
+
+
+@rejects("print.json")
+def test_print_is_refused(vector):
+    with refused(vector):
+        decode_print(bytes.fromhex(vector["body"]))
 
 
 def _unseal(name: str, parcel: str) -> mesh.replication.events.BatchImported:
