@@ -6,6 +6,7 @@ customer's receipt. A refunded line is a RETURN entry with positive amounts; the
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,11 +18,15 @@ from mesh.entries.sale import LineKind, OrderLine
 from mesh.errors import LocalError
 from mesh.views.register.vat import net_amount
 from mesh.views.sales.postings import receipt_postings
-from mesh.views.sales.totals import sum_lines, sum_totals
+from mesh.views.sales.totals import SalesTotal, sum_lines, sum_totals
+
+_GENERAL_EXEMPTIONS: Final = ("NOT_SUBJECT", "NOT_TAXABLE")
+"""In order of preference. Each other code, CAUSE_n, stands for one article of the law."""
+_MAINLAND: Final = {"country": "FR"}
 
 
 class NoVatCode(LocalError):
-    """The register's system has no code for a line's VAT rate."""
+    """The register's system has no code for a line's VAT rate or exemption."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,24 +36,34 @@ class VatCodes:
     by_rate: Mapping[int, str]
     """Codes by rate in hundredths of a percent."""
     exemption: str
-    """Code for exempt items such as deposits and tips."""
+    """Code for exempt items such as deposits and tips. Empty if the system has none."""
 
     def code_for(self, rate: int | None) -> str | None:
-        """Return the rate's code, or None if exempt. Raise :class:`NoVatCode` for an unknown rate."""
-        if rate is None or (not rate and rate not in self.by_rate):
-            return None
-        if rate not in self.by_rate:
-            raise NoVatCode(
-                f"the fiscal API has no VAT rate of {format_percentage(rate)} % for this register, so its sales are "
-                "blocked. Correct the price list for new sales, and ask support how to declare the old ones"
-            )
-        return self.by_rate[rate]
+        """Return the rate's code, or None if exempt. Raise :class:`NoVatCode` if the system lacks the code."""
+        if rate is not None and rate in self.by_rate:
+            return self.by_rate[rate]
+        if rate:
+            raise NoVatCode(f"the fiscal API has no VAT rate of {format_percentage(rate)} % for this register")
+        if not self.exemption:
+            raise NoVatCode("the fiscal API has no VAT exemption for this register")
+        return None
 
 
 def vat_codes(vat_rates: Iterable[Mapping[str, object]], exemption: str) -> VatCodes:
-    """Parse a system's `vat_rates`, ignoring historic rates."""
-    current = [row for row in vat_rates if row.get("historic") in {None, False, "false"}]
-    return VatCodes({int(Decimal(str(row["percentage"])) * 100): str(row["code"]) for row in current}, exemption)
+    """Parse a system's `vat_rates`, keeping only the current rates of mainland France."""
+    by_rate: dict[int, str] = {}
+    for row in vat_rates:
+        if not row.get("historic") and row.get("fiscal_location") in (None, _MAINLAND):
+            by_rate.setdefault(int(Decimal(str(row["percentage"])) * 100), str(row["code"]))
+    return VatCodes(by_rate, exemption)
+
+
+def system_vat_codes(rates: str, exemption: str) -> VatCodes:
+    """Parse `FiscalSystem.rates`. If the `exemption` setting is empty, use the system's most general exemption."""
+    system = json.loads(rates)
+    listed = [str(row["code"]) for row in system["vat_exemptions"]]
+    general = [code for code in _GENERAL_EXEMPTIONS if code in listed]
+    return vat_codes(system["vat_rates"], exemption or next(iter(general + listed), ""))
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +75,6 @@ class NamedLine:
     number: int
 
 
-_EXEMPT: Final = "VAT_EXEMPTION"
-
-
 def build_receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
     """Build `entries`, `breakdown` and `totals`, or raise :class:`NoVatCode`."""
     postings = receipt_postings(b"", [named.line for named in lines], (), is_refund=False)
@@ -70,7 +82,7 @@ def build_receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
     total = sum_totals(rates.values())
     return {
         "entries": [_entry(named, codes) for named in lines],
-        "breakdown": [_vat(rate, part.gross_minor, part.without_vat_minor, codes) for rate, part in rates.items()],
+        "breakdown": [_breakdown_row(rate, part, codes) for rate, part in rates.items()],
         "totals": {"vat": _amounts(total.gross_minor, total.without_vat_minor)},
     }
 
@@ -79,10 +91,16 @@ def _net(line: OrderLine) -> int:
     return line.gross_minor if line.net_minor is None or line.rate is None else line.net_minor
 
 
+def _breakdown_row(rate: int | None, part: SalesTotal, codes: VatCodes) -> JsonObject:
+    """Build the row of one VAT code. An exempt row states its amount, unlike the `vat` of an exempt line."""
+    vat = _vat(rate, part.gross_minor, part.without_vat_minor, codes)
+    return {**vat, "exclusive": format_euros(part.without_vat_minor)}
+
+
 def _vat(rate: int | None, gross_minor: int, net_minor: int, codes: VatCodes) -> JsonObject:
     code = codes.code_for(rate)
     if code is None or rate is None:
-        return {"type": _EXEMPT, "code": codes.exemption}
+        return {"type": "VAT_EXEMPTION", "code": codes.exemption}
     return {"type": "VAT_RATE", "code": code, "percentage": format_percentage(rate), **_amounts(gross_minor, net_minor)}
 
 

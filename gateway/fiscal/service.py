@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +19,7 @@ from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, ProcessedSale, open_outbox
 from gateway.fiscal.pending import TakeoverState
 from gateway.fiscal.phases import RecordAccepted, Stopped
-from gateway.fiscal.receipt import VatCodes, vat_codes
+from gateway.fiscal.receipt import system_vat_codes
 from gateway.fiscal.records import Declared
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.settings import Settings, read_settings
@@ -134,12 +134,7 @@ def load_register_config(outbox: FiscalOutbox, system: FiscalSystem, root: Venue
     except (ZoneInfoNotFoundError, ValueError) as error:
         raise LocalError(f"unknown time zone {name!r}: is the tzdata package installed?") from error
     settings = load_settings(outbox)
-    return Declared(system.register, zone, _codes(json.loads(system.rates), settings.exemption), settings, root.is_test)
-
-
-def _codes(rates: Mapping[str, list[Mapping[str, object]]], exemption: str) -> VatCodes:
-    exemptions = [str(exempt["code"]) for exempt in rates["vat_exemptions"]]
-    return vat_codes(rates["vat_rates"], exemption or next(iter(exemptions), ""))
+    return Declared(system.register, zone, system_vat_codes(system.rates, settings.exemption), settings, root.is_test)
 
 
 async def run_agent(

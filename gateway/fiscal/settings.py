@@ -56,7 +56,7 @@ class Settings:
     system_of: str = "register"
     """Fixed: each register has its own system."""
     exemption: str = ""
-    """VAT code of exempt items such as cup deposits. If empty, the first of the system's `vat_exemptions`."""
+    """VAT code of exempt items such as cup deposits. If empty, the most general one that the system lists."""
     event_begins: str = "SYSTEM_START"
     """Code of the EVENT that gives a new system its first signature."""
     event_ends: str = "OFFLINE_MODE_END"

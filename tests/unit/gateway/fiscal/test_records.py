@@ -109,7 +109,7 @@ def test_a_sale_is_an_intention_and_a_receipt():
     )
     assert golden(receipt) == (
         '{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"10.83","inclusive":"13.00","percentage":"20",'
-        '"type":"VAT_RATE"},{"code":"EXEMPT","type":"VAT_EXEMPTION"}],'
+        '"type":"VAT_RATE"},{"code":"EXEMPT","exclusive":"2.00","type":"VAT_EXEMPTION"}],'
         '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000412"},'
         f'"entries":[{BEER},{CUP}],'
         '"payments":[{"details":{"amount":"15.00","currency":"EUR"},"name":"Cashless","type":"OTHER"}],'
@@ -152,7 +152,7 @@ def test_partial_refund_is_a_correction_with_original_line_numbers():
     sale = sold(*BEERS)
     _, correction = records(refund_of(sale, 1), sale)
     assert golden(correction, "id-of-412") == (
-        '{"data":{"breakdown":[{"code":"EXEMPT","type":"VAT_EXEMPTION"}],'
+        '{"data":{"breakdown":[{"code":"EXEMPT","exclusive":"-2.00","type":"VAT_EXEMPTION"}],'
         '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000413"},'
         f'"entries":[{CUP.replace("SALE", "RETURN")}],'
         '"payments":[{"details":{"amount":"-2.00","currency":"EUR"},"type":"CASH"}],'
@@ -249,7 +249,11 @@ def test_unknown_vat_rate_is_rejected():
             Tender(PaymentMethod.CARD, 650, b"4970101234561234 "),
             {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
         ),
-        (Tender(PaymentMethod.VOUCHER, 650, b"V17"), {"type": "VOUCHER", "number": "V17", "kind": "SINGLE"}),
+        (
+            Tender(PaymentMethod.VOUCHER, 650, b"65000482930165295926"),
+            {"type": "VOUCHER", "number": "65000482930165****", "kind": "SINGLE"},
+        ),
+        (Tender(PaymentMethod.VOUCHER, 650, b"V17"), {"type": "OTHER", "name": "Voucher"}),
         (Tender(PaymentMethod.VOUCHER, 650, b""), {"type": "OTHER", "name": "Voucher"}),
         (Tender(PaymentMethod.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
     ],
@@ -283,7 +287,7 @@ def test_a_wristband_can_be_declared_as_a_card_or_a_voucher():
     paid = [Tender(PaymentMethod.WRISTBAND, 650, bytes(16))]
     (card,), (voucher,) = build_payments(paid, WristbandPayment.PREPAID), build_payments(paid, WristbandPayment.VOUCHER)
     assert (card["type"], card["number"], card["kind"]) == ("CARD", "****", "PREPAID")
-    assert (voucher["type"], voucher["number"], voucher["kind"]) == ("VOUCHER", "WRISTBAND", "MULTIPLE")
+    assert (voucher["type"], voucher["number"], voucher["kind"]) == ("VOUCHER", "****", "MULTIPLE")
 
 
 def test_a_free_drink_has_a_payment_too():

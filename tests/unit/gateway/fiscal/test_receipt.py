@@ -1,0 +1,66 @@
+"""The choice of VAT codes, and the limits of a receipt's body."""
+
+import json
+
+import pytest
+
+from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt, system_vat_codes, vat_codes
+from mesh.entries.sale import LineKind, OrderLine
+
+CODES = VatCodes({2000: "STANDARD", 1000: "REDUCED_1"}, "NOT_SUBJECT")
+BEER = OrderLine(LineKind.GOODS, 1, 1, 650, 0, 0, 2000, 650, 542)
+GIFT = OrderLine(LineKind.GOODS, 1, 1, 650, 650, 2, 2000, 0, 0)
+CUP_OUT = OrderLine(LineKind.CUP_OUT, 3, 1, 100, 0, 0, None, 100, None)
+CUP_BACK = OrderLine(LineKind.CUP_BACK, 3, -1, 100, 0, 0, None, -100, None)
+TIP = OrderLine(LineKind.TIP, 0, 1, 50, 0, 0, None, 50, None)
+
+
+def receipt(*lines, codes=CODES):
+    return build_receipt([NamedLine(line, "Item", number) for number, line in enumerate(lines, 1)], codes)
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+@pytest.mark.parametrize("mainland", [{}, {"fiscal_location": {"country": "FR"}}])
+def test_regional_foreign_and_historic_rates_are_ignored(order, mainland):
+    rates = [
+        {"code": "REDUCED_1", "percentage": "10.00", **mainland},
+        {"code": "REDUCED_7", "percentage": "10", "fiscal_location": {"country": "FR", "region": "CORSICA"}},
+        {"code": "REDUCED_8", "percentage": "8.5", "fiscal_location": {"country": "FR", "region": "REUNION"}},
+        {"code": "REDUCED_9", "percentage": "10", "fiscal_location": {"country": "MC"}},
+        {"code": "REDUCED_10", "percentage": "10", "historic": True},
+    ]
+    assert vat_codes(order(rates), "").by_rate == {1000: "REDUCED_1"}
+
+
+@pytest.mark.parametrize(
+    ("listed", "setting", "chosen"),
+    [
+        (["CAUSE_1", "NOT_TAXABLE", "NOT_SUBJECT"], "", "NOT_SUBJECT"),
+        (["CAUSE_1", "NOT_TAXABLE"], "", "NOT_TAXABLE"),
+        (["CAUSE_2", "CAUSE_1"], "", "CAUSE_2"),
+        (["CAUSE_1", "NOT_SUBJECT"], "CAUSE_1", "CAUSE_1"),
+    ],
+)
+def test_most_general_exemption_is_the_default(listed, setting, chosen):
+    rates = json.dumps({"vat_rates": [], "vat_exemptions": [{"code": code} for code in listed]})
+    assert system_vat_codes(rates, setting).exemption == chosen
+
+
+def test_system_without_exemptions_refuses_only_exempt_lines():
+    codes = VatCodes({2000: "STANDARD"}, "")
+    assert receipt(BEER, codes=codes)["breakdown"][0]["code"] == "STANDARD"
+    with pytest.raises(NoVatCode, match="no VAT exemption"):
+        receipt(BEER, CUP_OUT, codes=codes)
+
+
+@pytest.mark.parametrize(
+    ("lines", "rows"),
+    [
+        ((BEER, CUP_OUT, TIP), [("STANDARD", "5.42"), ("NOT_SUBJECT", "1.50")]),
+        ((CUP_BACK,), [("NOT_SUBJECT", "-1.00")]),
+        ((CUP_OUT, CUP_BACK), [("NOT_SUBJECT", "0.00")]),
+        ((GIFT,), [("STANDARD", "0.00")]),
+    ],
+)
+def test_breakdown_has_one_row_per_code_even_for_zero_totals(lines, rows):
+    assert [(row["code"], row["exclusive"]) for row in receipt(*lines)["breakdown"]] == rows
