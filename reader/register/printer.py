@@ -11,32 +11,49 @@ import struct
 import sys
 import termios
 import tty
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final, Self, TypeAlias
 
 import trio
 
 from mesh.errors import LocalError
 from mesh.limits import DIAL_S_MAX
-from mesh.messages import _
+from mesh.messages import Message, _
+from reader.register.printer_status import NO_PAPER, PrinterStatus, StatusRequest, describe_fault, find_response
 
 PRINT_S_MAX: Final = 10.0
 """Timeout of a job, including its wait for earlier jobs."""
 UNREACHABLE: Final = _("The printer is not there: check that it is switched on and connected.")
-NO_PAPER: Final = _("The printer has no paper: put in a new roll, then print the receipt again.")
 TIMED_OUT: Final = _("The printer does not take the receipt: switch it off and on, then print the receipt again.")
 DISCONNECTED: Final = _("The printer went away while it printed: check its cable, then print the receipt again.")
+INTERRUPTED: Final = _("The receipt may be incomplete, and the printer may still finish it. {fault}")
 
-_QUERY_PAPER: Final = b"\x10\x04\x04"
-"""DLE EOT 4, a real-time status request that even a halted printer answers."""
 _STATUS_TIMEOUT_S: Final = 1.0
 """Some printers never report their status. They get the job after this delay."""
 _QUIET_S: Final = 0.2
 """A job is complete once the output queue is empty and the printer has been silent for this long."""
+_PRINTING_S: Final = 1.0
+"""Time that a thermal printer needs for a receipt. Its status is read again after this delay."""
 
 _Stream: TypeAlias = trio.SocketStream | trio.lowlevel.FdStream
+
+
+class PrintFailure(Message):
+    """The message for staff about a failed job.
+
+    `may_have_printed` is False only if no byte of the job was sent. Otherwise all or part of the job may be on paper,
+    or may come out of the printer's buffer later.
+    """
+
+    __slots__ = ("may_have_printed",)
+    may_have_printed: bool
+
+    def __new__(cls, message: Message, *, may_have_printed: bool) -> Self:
+        failure = super().__new__(cls, message)
+        failure.id, failure.values, failure.may_have_printed = message.id, message.values, may_have_printed
+        return failure
 
 
 class Printer:
@@ -52,31 +69,43 @@ class Printer:
         self._reports_status = False
         """True once the printer has answered a status request."""
 
-    async def print(self, data: bytes, *, needs_paper: bool = True) -> str | None:
-        """Send a job within the timeout. Return None on success, otherwise a message for staff.
+    async def print(self, data: bytes, *, needs_paper: bool = True) -> PrintFailure | None:
+        """Send a job within the timeout. Return None on success.
 
-        A failed job is discarded, so that it cannot print unexpectedly later.
+        A printer that reports a fault does not get the job, and the unsent part of a failed job is discarded, so that
+        it cannot print unexpectedly later. A job without `needs_paper`, such as a drawer pulse, is always sent.
         """
-        with trio.move_on_after(self.patience_s):
-            async with self._lock:
-                try:
-                    async with self._connected() as stream:
-                        if needs_paper and not await self._has_paper(stream):
-                            return NO_PAPER
-                        await stream.send_all(data)
-                        await _drain(stream)
-                        return None
-                except trio.BrokenResourceError as error:
-                    # Linux reports a USB printer without paper as ENOSPC.
-                    no_paper = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.ENOSPC
-                    return NO_PAPER if no_paper else DISCONNECTED
-                except PermissionError:
-                    return _("The printer may not be used: this program has no right to write to {device}.").format(
-                        device=self._device
-                    )
-                except (OSError, ValueError, termios.error, trio.TooSlowError):
-                    return UNREACHABLE
-        return TIMED_OUT
+        is_sent = False
+        try:
+            with trio.fail_after(self.patience_s) as timeout:
+                async with self._lock, self._connected() as stream:
+                    status = await self._status_before_job(stream) if needs_paper else {}
+                    if fault := describe_fault(status):
+                        return PrintFailure(fault, may_have_printed=False)
+                    is_sent = True
+                    await stream.send_all(data)
+                    await _drain(stream)
+                    timeout.deadline = math.inf  # The job is delivered, and the last check has its own timeouts.
+                    if status and (fault := describe_fault(await _status_after_job(stream, status))):
+                        return PrintFailure(INTERRUPTED.format(fault=fault), may_have_printed=True)
+                    return None
+        except (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, termios.error) as error:
+            return PrintFailure(self._describe_error(error), may_have_printed=is_sent)
+
+    def _describe_error(self, error: Exception) -> Message:
+        match error:
+            case trio.TooSlowError():
+                return TIMED_OUT
+            case trio.BrokenResourceError(__cause__=OSError(errno=errno.ENOSPC)):
+                return NO_PAPER  # Linux reports a USB printer without paper as ENOSPC.
+            case trio.BrokenResourceError():
+                return DISCONNECTED
+            case PermissionError():
+                return _("The printer may not be used: this program has no right to write to {device}.").format(
+                    device=self._device
+                )
+            case _:
+                return UNREACHABLE
 
     @asynccontextmanager
     async def _connected(self) -> AsyncIterator[_Stream]:
@@ -94,21 +123,51 @@ class Printer:
 
     async def _open(self) -> _Stream:
         if self._device is None:
-            with trio.fail_after(DIAL_S_MAX):
+            with trio.move_on_after(DIAL_S_MAX):
                 return await trio.open_tcp_stream(self._address[0], int(self._address[1]))
+            raise TimeoutError("the printer did not accept the connection")
         return trio.lowlevel.FdStream(await trio.to_thread.run_sync(_open_device, self._device))
 
-    async def _has_paper(self, stream: _Stream) -> bool:
-        """Return False if the printer reports no paper. If it has answered before, silence means that it is stuck."""
-        await stream.send_all(_QUERY_PAPER)
-        with trio.move_on_after(math.inf if self._reports_status else _STATUS_TIMEOUT_S):
-            while True:
-                # Bits 1 and 4 are set in every answer, 0 and 7 in none; 5 and 6 say that the paper is out.
-                statuses = [byte for byte in await _receive(stream) if byte & 0b1001_0011 == 0b0001_0010]
-                if statuses:
-                    self._reports_status = True
-                    return all(byte & 0b0110_0000 != 0b0110_0000 for byte in statuses)
-        return True
+    async def _status_before_job(self, stream: _Stream) -> PrinterStatus:
+        """Read the status. If the printer has answered before, silence means that it is stuck."""
+        status = await _read_status(stream, StatusRequest, math.inf if self._reports_status else _STATUS_TIMEOUT_S)
+        self._reports_status |= bool(status)
+        if describe_fault(status):
+            # A stray byte, such as a late response to an earlier job, shifts all responses by one. Confirm the fault.
+            await _ignore_input(stream, _QUIET_S)
+            status |= await _read_status(stream, status, _STATUS_TIMEOUT_S)
+        return status
+
+
+async def _status_after_job(stream: _Stream, requests: Iterable[StatusRequest]) -> PrinterStatus:
+    """Read the status once the job has had time to print. Some print servers disconnect instead, which is no fault."""
+    with suppress(trio.BrokenResourceError):
+        await _ignore_input(stream, _PRINTING_S)
+        return await _read_status(stream, requests, _STATUS_TIMEOUT_S)
+    return {}
+
+
+async def _read_status(
+    stream: _Stream, requests: Iterable[StatusRequest], first_timeout_s: float
+) -> dict[StatusRequest, int]:
+    """Send requests until one goes unanswered, because its late response would be mistaken for that of the next."""
+    status: dict[StatusRequest, int] = {}
+    for request in requests:
+        response = None
+        with trio.move_on_after(_STATUS_TIMEOUT_S if status else first_timeout_s):
+            await stream.send_all(request.encode())
+            while response is None:
+                response = find_response(await _receive(stream))
+        if response is None:
+            break
+        status[request] = response
+    return status
+
+
+async def _ignore_input(stream: _Stream, duration_s: float) -> None:
+    with trio.move_on_after(duration_s):
+        while True:
+            await _receive(stream)
 
 
 def _open_device(path: str) -> int:

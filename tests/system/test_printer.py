@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
@@ -13,13 +14,30 @@ import pytest
 import trio
 
 from mesh.errors import LocalError
-from reader.register.printer import DISCONNECTED, NO_PAPER, TIMED_OUT, UNREACHABLE, Printer
+from mesh.messages import render
+from reader.register import printer as driver
+from reader.register.escpos import encode_drawer_kick
+from reader.register.printer import DISCONNECTED, INTERRUPTED, TIMED_OUT, UNREACHABLE, Printer
+from reader.register.printer_status import COVER_OPEN, FAULTY, JAMMED, NO_PAPER, OFFLINE, OVERHEATED
 
 LOOPBACK: Final = "127.0.0.1"
-STATUS_REQUEST: Final = b"\x10\x04\x04"
-PAPER: Final = b"\x12"
-PAPER_NEARLY_OUT: Final = b"\x1e"
-PAPER_OUT: Final = b"\x7e"
+STATUS_REQUEST: Final = re.compile(rb"\x10\x04([\x01-\x04])")
+READY: Final = {1: 0x16, 2: 0x12, 3: 0x12, 4: 0x12}
+"""Responses by the `n` of DLE EOT. Bit 2 of the first is the drawer's sensor, which is no fault."""
+PAPER_NEARLY_OUT: Final = READY | {4: 0x1E}
+STOPPED: Final = READY | {1: 0x1A}
+FAULTS: Final = {
+    "no paper": (STOPPED | {2: 0x32, 4: 0x7E}, NO_PAPER),
+    "stopped by the near-end sensor": (STOPPED | {2: 0x32, 4: 0x1E}, NO_PAPER),
+    "cover open": (STOPPED | {2: 0x16}, COVER_OPEN),
+    "cover open but online": (READY | {2: 0x16}, COVER_OPEN),
+    "offline": (STOPPED, OFFLINE),
+    "mechanism": (STOPPED | {2: 0x52, 3: 0x16}, JAMMED),
+    "cutter": (STOPPED | {2: 0x52, 3: 0x1A}, JAMMED),
+    "unrecoverable": (STOPPED | {2: 0x52, 3: 0x32}, FAULTY),
+    "hot": (STOPPED | {2: 0x52, 3: 0x52}, OVERHEATED),
+    "error without a cause": (STOPPED | {2: 0x52}, FAULTY),
+}
 JOB: Final = b"\x1b@Receipt\r 7\n"
 LONG_JOB: Final = JOB * 1_000_000
 """Larger than the socket buffers."""
@@ -37,22 +55,41 @@ async def listening(handler: Behaviour) -> AsyncIterator[str]:
         nursery.cancel_scope.cancel()
 
 
-class FakePrinter:
-    """A fake printer that reports its paper status and records its jobs."""
+@pytest.fixture(autouse=True)
+def instant_printing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(driver, "_PRINTING_S", 0)
 
-    def __init__(self, says: bytes = PAPER) -> None:
-        self._says = says
+
+class FakePrinter:
+    """A fake printer that answers status requests and records its jobs.
+
+    `after_job` replaces `status` once a job arrives. `noise` precedes every response, and `greeting` every connection.
+    """
+
+    def __init__(
+        self,
+        status: Mapping[int, int] = READY,
+        after_job: Mapping[int, int] | None = None,
+        noise: bytes = b"",
+        greeting: bytes = b"",
+    ) -> None:
+        self.status, self._after_job, self._noise, self._greeting = status, after_job, noise, greeting
+        self.requests: list[int] = []
         self._sheets, self._tray = trio.open_memory_channel[bytes](8)
         self.busy = trio.Lock()
 
-    async def __call__(self, stream: trio.SocketStream) -> None:
+    async def __call__(self, stream: trio.abc.Stream) -> None:
         self.busy.acquire_nowait()
-        assert await stream.receive_some(len(STATUS_REQUEST)) == STATUS_REQUEST
-        if self._says:
-            await stream.send_all(self._says)
+        await stream.send_all(self._greeting)
         sheet = bytearray()
         async for part in stream:
-            sheet += part
+            sheet += STATUS_REQUEST.sub(b"", part)
+            if sheet and self._after_job is not None:
+                self.status = self._after_job
+            for (request,) in STATUS_REQUEST.findall(part):
+                self.requests.append(request)
+                if request in self.status:
+                    await stream.send_all(self._noise + bytes([self.status[request]]))
         self.busy.release()
         await self._sheets.send(bytes(sheet))
 
@@ -66,16 +103,18 @@ async def never_reads(stream: trio.SocketStream) -> None:
 
 
 async def stops_reading(stream: trio.SocketStream) -> None:
-    await stream.receive_some(len(STATUS_REQUEST))
-    await stream.send_all(PAPER)
+    await answer_until_the_job(stream)
     await trio.sleep_forever()
 
 
 async def goes_away_in_the_middle(stream: trio.SocketStream) -> None:
-    await stream.receive_some(len(STATUS_REQUEST))
-    await stream.send_all(PAPER)
-    await stream.receive_some(1)
+    await answer_until_the_job(stream)
     await stream.aclose()
+
+
+async def answer_until_the_job(stream: trio.SocketStream) -> None:
+    while request := STATUS_REQUEST.fullmatch(await stream.receive_some()):
+        await stream.send_all(bytes([READY[ord(request[1])]]))
 
 
 async def hangs_up(stream: trio.SocketStream) -> None:
@@ -83,22 +122,67 @@ async def hangs_up(stream: trio.SocketStream) -> None:
 
 
 @pytest.mark.parametrize(
-    ("says", "job"),
-    [(PAPER, JOB), (PAPER, LONG_JOB), (PAPER_NEARLY_OUT, JOB), (b"", JOB)],
-    ids=["short", "long", "little paper left", "a printer that never says how it is"],
+    ("status", "job"),
+    [(READY, JOB), (READY, LONG_JOB), (PAPER_NEARLY_OUT, JOB), ({4: 0x1E}, JOB)],
+    ids=["short", "long", "little paper left", "reports only its paper"],
 )
-async def test_printer_takes_the_whole_receipt(says: bytes, job: bytes) -> None:
-    working = FakePrinter(says)
+async def test_printer_takes_the_whole_receipt(status: Mapping[int, int], job: bytes) -> None:
+    working = FakePrinter(status)
     async with listening(working) as where:
         assert await Printer(where).print(job) is None
         assert await working.sheet() == job
 
 
-async def test_printer_without_paper_is_named_and_prints_nothing_later() -> None:
-    empty = FakePrinter(PAPER_OUT)
-    async with listening(empty) as where:
-        assert await Printer(where).print(JOB) == NO_PAPER
-        assert await empty.sheet() == b""
+async def test_printer_without_status_is_asked_only_once() -> None:
+    silent = FakePrinter({})
+    async with listening(silent) as where:
+        assert await Printer(where).print(JOB) is None
+        assert (await silent.sheet(), silent.requests) == (JOB, [4])
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_stopped_printer_gets_no_receipt_until_it_is_ready(fault: str) -> None:
+    status, message = FAULTS[fault]
+    stopped = FakePrinter(status)
+    async with listening(stopped) as where:
+        printer = Printer(where)
+        failure = await printer.print(JOB)
+        assert (failure, failure.may_have_printed, await stopped.sheet()) == (message, False, b"")
+        stopped.status = READY
+        assert (await printer.print(JOB), await stopped.sheet()) == (None, JOB)
+
+
+@pytest.mark.parametrize("fault", ["no paper", "cover open", "cutter"])
+async def test_fault_during_the_job_is_a_failure_that_may_have_printed(fault: str) -> None:
+    status, message = FAULTS[fault]
+    async with listening(FakePrinter(after_job=status)) as where:
+        failure = await Printer(where).print(JOB)
+    assert failure.may_have_printed and failure.endswith(message)
+    assert render(failure, {INTERRUPTED.id: "Abbruch. {fault}", message.id: "Fehler."}) == "Abbruch. Fehler."
+
+
+async def test_delivered_job_succeeds_without_a_final_status() -> None:
+    async with listening(FakePrinter(after_job={})) as silent, listening(goes_away_in_the_middle) as disconnecting:
+        assert await Printer(silent).print(JOB) is None
+        assert await Printer(disconnecting).print(JOB) is None
+
+
+@pytest.mark.parametrize(("status", "expected"), [(PAPER_NEARLY_OUT, None), FAULTS["cover open"]])
+@pytest.mark.parametrize(
+    "unsolicited",
+    [{"noise": b"\x13\x11"}, {"noise": b"\x3c\x6c\x0f\x00"}, {"greeting": b"\x12"}, {"greeting": b"\x7e"}],
+    ids=["XOFF and XON", "automatic status", "stale ready", "stale paper end"],
+)
+async def test_unsolicited_bytes_are_not_misread(unsolicited, status, expected) -> None:
+    async with listening(FakePrinter(status, **unsolicited)) as where:
+        assert await Printer(where).print(JOB) == expected
+
+
+async def test_stopped_printer_still_gets_the_drawer_pulse() -> None:
+    stopped = FakePrinter(FAULTS["cover open"][0])
+    async with listening(stopped) as where:
+        assert await Printer(where).print(encode_drawer_kick(), needs_paper=False) is None
+        assert (await stopped.sheet(), stopped.requests) == (encode_drawer_kick(), [])
 
 
 async def test_receipts_come_out_one_after_the_other() -> None:
@@ -137,13 +221,15 @@ async def test_printer_that_stops_reporting_its_status_times_out() -> None:
         printer = Printer(where)
         assert await printer.print(JOB) is None
         printer.patience_s = 0.1
-        assert await printer.print(JOB) == TIMED_OUT
+        failure = await printer.print(JOB)
+        assert (failure, failure.may_have_printed) == (TIMED_OUT, False)
 
 
-@pytest.mark.parametrize("behaves", [goes_away_in_the_middle, hangs_up])
-async def test_printer_that_goes_away_is_named(behaves: Behaviour) -> None:
+@pytest.mark.parametrize(("behaves", "may_have_printed"), [(goes_away_in_the_middle, True), (hangs_up, False)])
+async def test_printer_that_goes_away_is_named(behaves: Behaviour, may_have_printed: bool) -> None:
     async with listening(behaves) as where:
-        assert await Printer(where).print(LONG_JOB) == DISCONNECTED
+        failure = await Printer(where).print(LONG_JOB)
+    assert (failure, failure.may_have_printed) == (DISCONNECTED, may_have_printed)
 
 
 async def test_printer_that_is_not_there_is_named(tmp_path: Path) -> None:
@@ -162,19 +248,19 @@ async def test_file_that_is_no_printer_is_left_alone(tmp_path: Path) -> None:
 
 async def test_local_printer_receives_unmodified_bytes() -> None:
     printer, device = os.openpty()
+    seen = bytearray()
+
+    async def serve() -> None:
+        async for part in paper:
+            seen.extend(part)
+            for (request,) in STATUS_REQUEST.findall(part):
+                await paper.send_all(bytes([READY[request]]))
+
     async with trio.lowlevel.FdStream(printer) as paper, trio.lowlevel.FdStream(device), trio.open_nursery() as nursery:
-        results: list[str | None] = []
-
-        async def ask() -> None:
-            results.append(await Printer(os.ttyname(device)).print(JOB))
-
-        nursery.start_soon(ask)
-        seen = b""
-        while not seen.endswith(JOB):
-            seen += await paper.receive_some()
-            if seen == STATUS_REQUEST:
-                await paper.send_all(PAPER)
-    assert (seen, results) == (STATUS_REQUEST + JOB, [None])
+        nursery.start_soon(serve)
+        assert await Printer(os.ttyname(device)).print(JOB) is None
+        nursery.cancel_scope.cancel()
+    assert STATUS_REQUEST.sub(b"", seen) == JOB
 
 
 async def test_enospc_is_reported_as_no_paper() -> None:
