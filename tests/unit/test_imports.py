@@ -31,7 +31,7 @@ PURE: Final = tuple(
     gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.protocol
     gateway.fiscal.settings gateway.fiscal.state
     gateway.fiscal.takeover gateway.fiscal_trial.faults
-    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal gateway.fiscal_trial.schemas
+    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal
     gateway.fiscal_trial.records gateway.fiscal_trial.replay
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
     gateway.fiscal_trial.settings
@@ -152,9 +152,14 @@ ROWS: Final = (
         reason="what is settled is decided by entries, not by a reader's code",
     ),
     Row(
+        ("gateway.fiscal_schema",),
+        only=("gateway.fiscal_schema", "fastjsonschema"),
+        reason="the field constraints depend on neither the fiscal client nor the mock",
+    ),
+    Row(
         ("gateway.fiscal_trial",),
-        only=("gateway.fiscal_trial", "mesh", "click", "trio"),
-        reason="a test server is an independent reading of the fiscal rules, and shares no code with a client",
+        only=("gateway.fiscal_trial", "gateway.fiscal_schema", "mesh", "click", "trio"),
+        reason="the mock shares only the field constraints with the fiscal client",
     ),
     Row(
         ("reader", "gateway", "mesh.shell", "mesh.courier"),
