@@ -11,7 +11,7 @@ import struct
 import sys
 import termios
 import tty
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, Self, TypeAlias
@@ -69,11 +69,14 @@ class Printer:
         self._reports_status = False
         """True once the printer has answered a status request."""
 
-    async def print(self, data: bytes, *, needs_paper: bool = True) -> PrintFailure | None:
+    async def print(
+        self, data: bytes | Callable[[], Awaitable[bytes]], *, needs_paper: bool = True
+    ) -> PrintFailure | None:
         """Send a job within the timeout. Return None on success.
 
         A printer that reports a fault does not get the job, and the unsent part of a failed job is discarded, so that
         it cannot print unexpectedly later. A job without `needs_paper`, such as a drawer pulse, is always sent.
+        If `data` is a function, it is called only once the printer has passed its status check.
         """
         is_sent = False
         try:
@@ -82,8 +85,9 @@ class Printer:
                     status = await self._status_before_job(stream) if needs_paper else {}
                     if fault := describe_fault(status):
                         return PrintFailure(fault, may_have_printed=False)
+                    job = data if isinstance(data, bytes) else await data()
                     is_sent = True
-                    await stream.send_all(data)
+                    await stream.send_all(job)
                     await _drain(stream)
                     timeout.deadline = math.inf  # The job is delivered, and the last check has its own timeouts.
                     if status and (fault := describe_fault(await _status_after_job(stream, status))):

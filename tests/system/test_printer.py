@@ -152,6 +152,18 @@ async def test_stopped_printer_gets_no_receipt_until_it_is_ready(fault: str) -> 
         assert (await printer.print(JOB), await stopped.sheet()) == (None, JOB)
 
 
+async def test_job_is_built_only_for_a_printer_that_is_ready() -> None:
+    fake, jobs = FakePrinter(STOPPED), [JOB]
+
+    async def build() -> bytes:
+        return jobs.pop()
+
+    async with listening(fake) as where:
+        assert (await Printer(where).print(build), await fake.sheet(), jobs) == (OFFLINE, b"", [JOB])
+        fake.status = READY
+        assert (await Printer(where).print(build), await fake.sheet()) == (None, JOB)
+
+
 @pytest.mark.parametrize("fault", ["no paper", "cover open", "cutter"])
 async def test_fault_during_the_job_is_a_failure_that_may_have_printed(fault: str) -> None:
     status, message = FAULTS[fault]
