@@ -18,7 +18,7 @@ from typing import Final
 import click
 import trio
 
-from gateway.fiscal_trial.faults import parse_clock_offset, parse_fault
+from gateway.fiscal_trial.faults import parse_clock_offset, parse_fault, parse_refusal
 from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
 from gateway.fiscal_trial.server import FiscalTrial
 from gateway.fiscal_trial.settings import TrialSettings
@@ -97,7 +97,7 @@ def fiscal_trial(
             clock_offset = parse_clock_offset(clock, now, timedelta())
         except ValueError as error:
             raise LocalError(str(error)) from error
-        if does and parse_fault(does) is None:
+        if does and not (parse_fault(does) or parse_refusal(does)):
             raise LocalError(f"{does!r} is not a known fault: start without --does and type help")
         if journal:
             _check_writable(journal)

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
+from gateway.fiscal_trial.state import RecordRefusal
 from gateway.fiscal_trial.wire import CODES
 
 _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
@@ -43,7 +44,7 @@ HELP: Final = {
     "stall": "never responds, and processes the request after the client disconnects",
     "drop BYTES": "processes the request, and disconnects after BYTES bytes of the response",
     "drop-before": "disconnects; the request is not processed",
-    "means-no": "answers the next POST /records with 200, state REJECTED and logs; the request is not processed",
+    "means-no": "answers the next POST /records with 200, and stores the record as REJECTED",
     "slow MS": "processes the request and responds after MS milliseconds",
 }
 _WITH_NUMBER: Final = (ApiFaultKind.REFUSE, ApiFaultKind.BUSY, ApiFaultKind.DROP, ApiFaultKind.SLOW)
@@ -61,6 +62,14 @@ def parse_fault(line: str) -> ApiFault | None:
     if kind is ApiFaultKind.REFUSE and int(number) not in CODES:
         return None
     return ApiFault(kind, int(number or 1), match[1] is not None)
+
+
+def parse_refusal(line: str) -> RecordRefusal | None:
+    """Parse `refuse-containing TEXT` or `reject-containing TEXT`, or return None."""
+    command, _, text = line.partition(" ")
+    if command not in {"refuse-containing", "reject-containing"} or not text:
+        return None
+    return RecordRefusal(text, as_rejected=command == "reject-containing")
 
 
 def parse_clock_offset(text: str, now: datetime, offset: timedelta) -> timedelta:

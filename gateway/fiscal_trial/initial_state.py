@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 from gateway.fiscal_trial.request_validation import VERSION
 from gateway.fiscal_trial.rules import TrialContext, handle_request
@@ -14,6 +14,13 @@ from gateway.fiscal_trial.settings import TrialSettings
 from gateway.fiscal_trial.state import TrialAccount, TrialState, ValidatedCall, new_id, secret_bytes
 from gateway.fiscal_trial.tokens import ANONYMOUS
 from gateway.fiscal_trial.wire import TrialRequest
+
+_ADDRESS: Final = {
+    "line": {"type": "STREET_NUMBER", "street": "Rue du Festival", "number": "1"},
+    "code": "75001",
+    "city": "Paris",
+    "country": "FR",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +36,8 @@ def create_state(nonce: bytes, now: datetime) -> tuple[TrialState, TrialKey]:
     state = TrialState(nonce)
     call = ValidatedCall(now, "", "", ANONYMOUS, {}, {}, {})
     group = TrialKey(secret_bytes(state, call, "group key", 16).hex(), secret_bytes(state, call, "group secret").hex())
-    account = TrialAccount(new_id(state, call, "group subject"), new_id(state, call, "group"), group.secret)
+    subject, organization = (new_id(state, call, purpose, version=4) for purpose in ("group subject", "group"))
+    account = TrialAccount(subject, organization, group.secret)
     return replace(state, accounts={group.key: account}), group
 
 
@@ -71,16 +79,17 @@ def set_up_venue(
     subject = setup.call("POST", "/subjects", {"type": "API_KEY", "name": "trial"}, x_scope_identifier=unit)
     key = TrialKey(**subject["credentials"])
     setup.sign_in(key)
-    french = {"type": "FR", "tax_id_number": "123456789", "fiscal_year_date": "12-31"}
+    french = {"type": "FR", "tax_id_number": "123456789", "fiscal_year_date": "01-01"}
     taxpayer = {
         "type": "COMPANY",
         "name": {"legal": "Trial festival", "trade": "Trial festival"},
+        "address": _ADDRESS,
         "fiscalization": {**french, "credentials": {"type": "SELF_ATTESTATION"}},
     }
-    paths = [f"/taxpayers/{setup.call('POST', '/taxpayers', taxpayer)['id']}"]
-    branch = {"type": "BRANCH", "name": "Main stage", "label": "12345678900011"}
+    owner = {"id": setup.call("POST", "/taxpayers", taxpayer)["id"]}
+    branch = {"type": "BRANCH", "taxpayer": owner, "name": "Main stage", "address": _ADDRESS, "label": "12345678900011"}
     location = setup.call("POST", "/locations", branch)["id"]
-    paths.append(f"/locations/{location}")
+    paths = [f"/taxpayers/{owner['id']}", f"/locations/{location}"]
     ids = []
     for number in range(1, systems + 1):
         device = {

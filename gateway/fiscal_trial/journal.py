@@ -1,4 +1,4 @@
-"""Audit report of the mock fiscal API: chain integrity, sales, duplicates and gaps per system."""
+"""Audit report of the mock fiscal API: chain integrity, sales, refunds, copies, duplicates and gaps per system."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any, Final
 
-from gateway.fiscal_trial.state import RecordChain, TrialState, sign
+from gateway.fiscal_trial.state import RecordChain, TrialRecord, TrialState, sign
 
 _NUMBERED: Final = re.compile(r"(.*?)([0-9]+)", re.DOTALL)
 
@@ -19,45 +19,64 @@ def report(state: TrialState) -> list[dict[str, Any]]:
 
 
 def _summarise_chain(chain: RecordChain) -> dict[str, Any]:
-    records = list(chain.records.values())
-    numbers = [record.content["operation"]["document"]["number"] for record in records if record.operation == "RECEIPT"]
+    """Summarise a chain. `duplicates` are receipts declared twice; `copies` are DUPLICATE records, for reprints."""
+    submitted = [record for record in chain.records.values() if record.content["type"] != "CLOSING"]
+    records = [record for record in submitted if not record.rejection]
+    operations = Counter(record.operation for record in records)
+    numbers = [_document_number(record) for record in records if record.operation == "RECEIPT"]
     duplicates = sorted(number for number, count in Counter(numbers).items() if count > 1)
     gaps = list(_gaps(numbers))
     return {
         "is_unbroken": is_unbroken(chain),
         "sales": len(numbers),
+        "corrections": operations["CORRECTION"],
+        "cancellations": operations["CANCELLATION"],
+        "copies": operations["DUPLICATE"],
         "duplicates": len(numbers) - len(set(numbers)),
         "duplicate_numbers": duplicates,
         "gaps": sum(missing for _, missing in gaps),
         "gaps_after": [number for number, _ in gaps],
-        "open_intentions": sum(
-            record.content["type"] == "INTENTION" and record.operation == "TRANSACTION" and not record.used_in
-            for record in records
-        ),
+        "open_intentions": sum(record.state == "ACCEPTED" for record in records),
         "still_to_replay": chain.outage.remaining if chain.outage else 0,
-        "records": [
-            {
-                "id": record.id,
-                "type": record.content["type"],
-                "operation": record.operation,
-                "number": record.content["operation"].get("document", {}).get("number", ""),
-                "total": record.content["operation"].get("totals", {}).get("vat", {}).get("inclusive", ""),
-                "is_replayed": bool(record.replay),
-            }
-            for record in records
-        ],
+        "records": [_summarise_record(chain, record) for record in records],
+        "rejected": [_summarise_record(chain, record) for record in submitted if record.rejection],
     }
 
 
+def _summarise_record(chain: RecordChain, record: TrialRecord) -> dict[str, Any]:
+    operation, receipt = record.content["operation"], record.receipt
+    return {
+        "id": record.id,
+        "type": record.content["type"],
+        "operation": record.operation,
+        "state": record.state,
+        "number": _document_number(record),
+        "total": receipt["totals"]["vat"]["inclusive"] if receipt else "",
+        "payments": [payment["type"] for payment in receipt.get("payments", ())],
+        "vat_codes": [row["code"] for row in receipt.get("breakdown", ())],
+        "refers_to": _document_number(chain.records[record.refers_to]) if record.refers_to else "",
+        "copy": operation.get("number", ""),
+        "code": operation.get("code", ""),
+        "is_replayed": bool(record.replay),
+    }
+
+
+def _document_number(record: TrialRecord) -> str:
+    return str(record.receipt.get("document", {}).get("number", ""))
+
+
 def is_unbroken(chain: RecordChain) -> bool:
-    """True if every record links to its predecessor and has the correct chained signature."""
-    previous_id, signature = "", ""
+    """True if every record links to its predecessor and has the correct chained signature.
+
+    A link may skip REJECTED records.
+    """
+    predecessors = {"": ""}  # Signatures by id.
     for record in chain.records.values():
-        signature = sign(signature, record.id, record.content, record.signed_at)
-        if (record.previous_id, record.signature) != (previous_id, signature):
+        previous = predecessors.get(record.previous_id)
+        if previous is None or record.signature != sign(previous, record.id, record.content, record.signed_at):
             return False
-        previous_id = record.id
-    return previous_id == chain.last
+        predecessors = {**(predecessors if record.rejection else {}), record.id: record.signature}
+    return chain.last in predecessors
 
 
 def _gaps(numbers: Iterable[str]) -> Iterator[tuple[str, int]]:
@@ -81,9 +100,12 @@ def format_report(state: TrialState) -> str:
     for system in systems:
         counts = f"{system['sales']} sales, {system['duplicates']} duplicates, {system['gaps']} gaps"
         lines.append(f"system {system['system']}: {counts}{'' if system['is_unbroken'] else ', BROKEN'}")
-        for record in system["records"]:
-            mode = "replayed" if record["is_replayed"] else "online"
-            lines.append(
-                f"  {record['id']}  {mode:<8}  {record['type']} {record['operation']} {record['number']}".rstrip()
-            )
+        lines += map(_format_record, [*system["records"], *system["rejected"]])
     return "\n".join(lines)
+
+
+def _format_record(record: dict[str, Any]) -> str:
+    status = "REJECTED" if record["state"] == "REJECTED" else "replayed" if record["is_replayed"] else "online"
+    original = record["refers_to"] and f"of {record['refers_to']}"
+    details = (record["code"], record["number"], record["copy"], original, record["total"], *record["payments"])
+    return f"  {record['id']}  {status:<8}  {' '.join(filter(None, (record['type'], record['operation'], *details)))}"

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from base64 import b64encode, urlsafe_b64encode
+import hmac
+from base64 import b64encode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
@@ -11,7 +12,7 @@ from typing import Any
 
 from gateway.fiscal_trial import settings
 from gateway.fiscal_trial.records import IncomingRecord, append_record, render_created, require_record
-from gateway.fiscal_trial.resources import commissioned_chain
+from gateway.fiscal_trial.resources import operative_chain
 from gateway.fiscal_trial.state import DAY, OutageReplay, RecordChain, TrialRecord, TrialState, ValidatedCall, new_id
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse, canonical_json
 
@@ -21,10 +22,10 @@ def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialRespon
     system = call.content["system"]["id"]
     operation = call.content["operation"]
     content = operation["content"]
-    chain = commissioned_chain(state, system, call.account)
+    chain = operative_chain(state, system, call.account)
     outage = _select_outage(state, chain, operation["record"]["id"])
     recorded_at = datetime.fromisoformat(operation["recorded_at"])
-    _check_time(outage, recorded_at, call.now)
+    _check_time(state, outage, recorded_at, call.now)
     if operation["seed"] != outage.seed:
         origin = (
             "the hash of the previous record" if outage.ids else "the journal signature of the last record made online"
@@ -45,7 +46,7 @@ def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialRespon
         return _resolve_reference(state, chain, outage, reference)
 
     record, extended = append_record(
-        state, chain, call, IncomingRecord(content, resolve, new_id(state, call, "replay"))
+        state, chain, call, IncomingRecord(system, content, resolve, new_id(state, call, "replay"))
     )
     outage = replace(
         outage,
@@ -55,10 +56,8 @@ def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialRespon
         recorded_at=recorded_at,
         online_since=0,
     )
-    extended = replace(extended, outage=outage)
-    return TrialResponse(200, _render_replayed(state, record)), replace(
-        state, chains={**state.chains, system: extended}
-    )
+    after = state.with_chain(system, replace(extended, outage=outage))
+    return TrialResponse(200, _render_replayed(state, record)), after
 
 
 def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> OutageReplay:
@@ -82,12 +81,12 @@ def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> Outage
     return OutageReplay(anchor, chain.records[anchor].signature)
 
 
-def _check_time(outage: OutageReplay, recorded_at: datetime, now: datetime) -> None:
+def _check_time(state: TrialState, outage: OutageReplay, recorded_at: datetime, now: datetime) -> None:
     if recorded_at > now:
         raise TrialApiError(
             422, f"recorded_at is in the future: the server time is {now.isoformat(timespec='seconds')}"
         )
-    if now - recorded_at > DAY:
+    if now - recorded_at > DAY and state.settings.replay_age is settings.ReplayAge.LIMITED:
         raise TrialApiError(
             422, "recorded_at is more than 24 hours ago: the system must be decommissioned and replaced"
         )
@@ -139,7 +138,8 @@ def _render_replayed(state: TrialState, record: TrialRecord) -> dict[str, Any]:
 
 def replay_hash(content: Mapping[str, Any], variant: settings.ReplayHash, alphabet: settings.ReplayBase64) -> str:
     """Return the expected `X-Replay-Hash` for the `content` of a REPLAY intention."""
-    digest = sha256(_hashed(content, variant)).digest()
+    data, seed = _hashed(content, variant), content["operation"]["seed"].encode("utf-8")
+    digest = hmac.digest(seed, data, "sha256") if variant is settings.ReplayHash.HMAC else sha256(data).digest()
     return (b64encode if alphabet is settings.ReplayBase64.STANDARD else urlsafe_b64encode)(digest).decode("ascii")
 
 
@@ -155,7 +155,12 @@ def _hashed(content: Mapping[str, Any], variant: settings.ReplayHash) -> bytes:
             return seed + canonical_json(operation["content"])
         case settings.ReplayHash.RECORD_THEN_SEED:
             return canonical_json(operation["content"]) + seed
-        case settings.ReplayHash.RECORD_ALONE:
+        case settings.ReplayHash.RECORD_ALONE | settings.ReplayHash.HMAC:
             return canonical_json(operation["content"])
         case settings.ReplayHash.BODY_WITHOUT_METADATA:
             return canonical_json({"content": content})
+        case settings.ReplayHash.DECODED_SEED_THEN_RECORD:
+            # This decoder accepts both alphabets.
+            return urlsafe_b64decode(seed) + canonical_json(operation["content"])
+        case settings.ReplayHash.RECORD_AND_SEED:
+            return canonical_json({"content": operation["content"], "seed": operation["seed"]})

@@ -1,28 +1,22 @@
-"""Validation of path, method, headers and body. It precedes authentication, so a 400 implies nothing about the
-token.
+"""Validation of a request's path, method, headers, query and body against `gateway.fiscal_schema`.
+
+Validation precedes authentication, so a 400 implies nothing about the token.
 """
 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from gateway.fiscal_trial.schemas import CHANGED, CREATED, METADATA, RECORD, TOKEN, an_object, fields
+from gateway.fiscal_schema import first_violation
+from gateway.fiscal_trial.resources import ACCOUNT_COLLECTIONS
 from gateway.fiscal_trial.wire import TrialApiError, TrialRequest
 
 VERSION: Final = "2026-06-01"
 _COLLECTIONS: Final = ("tokens", "subjects", "organizations", "taxpayers", "locations", "systems", "records", "files")
-_NOTHING_TO_PATCH: Final = ("organizations", "subjects", "records", "files")
-_UUID: Final = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
-_KEY: Final = r"[0-9a-f]{8}-[0-9a-f]{4}-[34][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"
-_HEADERS: Final = {
-    "x-replay-hash": (r"(?=.{1,64}$)[A-Za-z0-9+/_\-]+={0,2}", "base64 of at most 64 characters"),
-    "x-replay-remaining": (r"[0-9]{1,15}", "1 to 15 digits"),
-    "x-scope-identifier": (_UUID, "the UUID of a unit, in lower case"),
-}
+_FILTERED_LISTS: Final = ("locations", "systems", "records", "files")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,73 +27,64 @@ class TrialRoute:
     collection: str
     id: str
 
+    @property
+    def resource(self) -> str:
+        """The singular name that prefixes the collection's schema definitions."""
+        return self.collection.removesuffix("s")
+
 
 def parse_route(request: TrialRequest) -> TrialRoute:
-    """Parse the route. Raise 404 for an unknown path and 405 for an unsupported method."""
+    """Parse the route. Raise 404 for an unknown path, 405 for an unsupported method and 400 for a malformed id."""
     match request.path.split("/"):
         case ["", collection] if collection in _COLLECTIONS:
             route = TrialRoute(request.method, collection, "")
-        case ["", collection, id_] if collection in _COLLECTIONS and id_:
+        case ["", collection, id_] if collection in _COLLECTIONS and collection != "tokens" and id_:
             route = TrialRoute(request.method, collection, id_)
         case _:
             raise TrialApiError(404, f"unknown path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
-    allowed: tuple[str, ...]
-    match route:
-        case TrialRoute(_, "tokens", id_):
-            allowed = () if id_ else ("POST",)
-        case TrialRoute(_, "files", _):
-            allowed = ("GET",)
-        case TrialRoute(_, _, ""):
-            allowed = ("GET", "POST")
-        case _:
-            allowed = ("GET",) if route.collection in _NOTHING_TO_PATCH else ("GET", "PATCH")
+    allowed = ["POST"] if route.collection == "tokens" else ["GET", "PATCH" if route.id else "POST"]
     if request.method not in allowed:
-        hint = f"it supports {' and '.join(allowed)}" if allowed else "it supports none"
-        raise TrialApiError(405, f"{request.path} has no method {request.method}: {hint}")
+        raise TrialApiError(405, f"{request.path} has no method {request.method}: it supports {' and '.join(allowed)}")
+    if route.collection == "files" and (route.id or route.method == "POST"):
+        raise TrialApiError(404 if route.id else 501, "the mock does not create archives")
+    if route.id:
+        _validate("account_id" if route.collection in ACCOUNT_COLLECTIONS else "id", route.id, "the id in the path")
     return route
 
 
-def check_headers(route: TrialRoute, headers: Mapping[str, str]) -> None:
-    """Validate all headers except `Authorization`."""
-    version = headers.get("x-api-version")
-    if version != VERSION:
-        raise TrialApiError(400, f"X-Api-Version must be {VERSION}, but is {_describe_header(version)}")
-    if route.method != "GET" and re.fullmatch(_KEY, headers.get("x-idempotency-key", "")) is None:
-        actual = _describe_header(headers.get("x-idempotency-key"))
-        raise TrialApiError(
-            400,
-            f"X-Idempotency-Key must be a lower-case UUID of version 3 or 4 on POST and PATCH, but is {actual}",
-        )
-    for name, (pattern, rule) in _HEADERS.items():
-        if name in headers and re.fullmatch(pattern, headers[name]) is None:
-            raise TrialApiError(400, f"{name.title()} must be {rule}, but is {_describe_header(headers[name])}")
-
-
-def _describe_header(value: str | None) -> str:
-    return "missing" if value is None else repr(value[:80])
+def check_parameters(route: TrialRoute, request: TrialRequest) -> None:
+    """Validate the query and all headers except `Authorization`."""
+    _validate("headers" if route.method == "GET" else "write_headers", dict(request.headers), "headers")
+    query: dict[str, Any] = dict(request.query)
+    match route:
+        case TrialRoute("GET", collection, ""):
+            definition = f"{route.resource}_list_query" if collection in _FILTERED_LISTS else "list_query"
+            if collection == "records" and "type" in query:
+                query["type"] = query["type"].split(",")
+        case TrialRoute("GET", "records"):
+            definition = "record_query"
+        case _:
+            definition = "empty_query"
+    _validate(definition, query, "query")
 
 
 def read_body(route: TrialRoute, request: TrialRequest) -> Mapping[str, Any]:
-    """Parse and validate a POST or PATCH body: `content` and optional `metadata`."""
+    """Parse and validate a POST or PATCH body."""
     try:
         body = json.loads(request.body.decode("utf-8"), object_pairs_hook=_reject_duplicate_keys)
         # Reject NaN and unpaired surrogates, which parse but cannot be serialised.
         json.dumps(body, ensure_ascii=False, allow_nan=False).encode("utf-8")
     except (ValueError, RecursionError) as error:
         raise TrialApiError(400, f"the body must be JSON in UTF-8: {error}") from error
-    if route.method == "PATCH":
-        content = CHANGED
-    elif route.collection == "tokens":
-        content = TOKEN
-    else:
-        content = {"records": RECORD, **CREATED}[route.collection]
-    an_object(body, "the body")
-    fields({"content": content}, {"metadata": METADATA})(body, "body")
-    if route.collection == "records":
+    _validate(f"{route.resource}_update_request" if route.id else f"{route.resource}_request", body, "body")
+    if route == TrialRoute("POST", "records", ""):
         _check_replay_headers(body["content"], request.headers)
-    if route.collection == "subjects" and "x-scope-identifier" not in request.headers:
-        raise TrialApiError(400, "X-Scope-Identifier is missing: it must identify the new subject's unit")
     return dict(body)
+
+
+def _validate(definition: str, value: object, name: str) -> None:
+    if violation := first_violation(definition, value, name):
+        raise TrialApiError(400, violation)
 
 
 def _check_replay_headers(content: Mapping[str, Any], headers: Mapping[str, str]) -> None:

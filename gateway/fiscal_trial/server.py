@@ -12,8 +12,10 @@ from uuid import uuid4
 
 import trio
 
-from gateway.fiscal_trial.faults import HELP, ApiFault, ApiFaultKind, parse_clock_offset, parse_fault
+from gateway.fiscal_trial.faults import HELP, ApiFault, ApiFaultKind, parse_clock_offset, parse_fault, parse_refusal
 from gateway.fiscal_trial.journal import format_report, report
+from gateway.fiscal_trial.request_validation import VERSION
+from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.state import TrialState
 from gateway.fiscal_trial.wire import TrialRequest, TrialResponse, error_response
@@ -26,7 +28,10 @@ BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 _INJECTED: Final = "fault injected by the trial server"
 _COMMAND_HELP: Final = {
     "always TROUBLE": "injects the fault into every request, until you type well",
+    "refuse-containing TEXT": "answers 400 to every record whose body contains TEXT, until you type well",
+    "reject-containing TEXT": "stores every such record as REJECTED instead, and answers 200",
     "well": "stops injecting faults",
+    "mode MODE [SYSTEM]": "sets the mode of one or all systems; unless it is OPERATIVE, records get 405",
     "clock +23h": "moves the clock; also -5m, a time with a UTC offset, or now",
     "set NAME VALUE": "overrides an undocumented behaviour, for example set replay_base64 url",
     "journal": "shows the stored records, and whether every chain is unbroken",
@@ -145,7 +150,7 @@ class FiscalTrial:
     def _log_exchange(self, request: TrialRequest, response: TrialResponse, fault: ApiFault | None) -> None:
         content = response.body.get("content", {})
         detail = content.get("message") or content.get("state") or ""
-        operation = content.get("operation", {}).get("type", "")
+        operation = content.get("type", "") if request.path.startswith("/records") else ""
         text = " ".join(
             word for word in (request.method, request.path, str(response.status), operation, detail) if word
         )
@@ -176,7 +181,7 @@ class FiscalTrial:
         try:
             match command:
                 case "well":
-                    self._fault = None
+                    self._fault, self._state = None, replace(self._state, refusals=())
                     self._output.emit("does", "no faults from now on", trouble="")
                 case "clock":
                     self._clock_offset = parse_clock_offset(rest, datetime.now(UTC), self._clock_offset)
@@ -185,14 +190,21 @@ class FiscalTrial:
                 case "set":
                     name, _, value = rest.partition(" ")
                     self.change_setting(name, value)
+                case "mode":
+                    mode, _, system = rest.partition(" ")
+                    self._state = set_system_mode(self._state, mode, system)
+                    self._output.emit("mode", f"{system or 'every system'} is {mode}", mode=mode, system=system)
                 case "journal":
                     self._output.emit("journal", format_report(self._state), systems=report(self._state))
+                case _ if refusal := parse_refusal(command_line):
+                    self._state = replace(self._state, refusals=(*self._state.refusals, refusal))
+                    self._output.emit("does", f"for all records: {command_line}", trouble=command_line)
                 case _ if fault := parse_fault(command_line):
                     self._fault = fault
                     when = "for all requests" if fault.is_persistent else "for the next request"
                     self._output.emit("does", f"{when}: {command_line.removeprefix('always ')}", trouble=command_line)
                 case _:
-                    lines = "".join(f"\n  {line:<16}{meaning}" for line, meaning in (HELP | _COMMAND_HELP).items())
+                    lines = "".join(f"\n  {line:<24}{meaning}" for line, meaning in (HELP | _COMMAND_HELP).items())
                     self._output.emit("help", f"type one of these:{lines}")
         except ValueError as error:
             self._output.emit("misunderstood", str(error), why=str(error))
@@ -204,13 +216,13 @@ class FiscalTrial:
 
 
 def _response(response: TrialResponse) -> http.Response:
-    headers: dict[str, str] = {**response.headers, "x-trace-identifier": str(uuid4())}
+    headers: dict[str, str] = {**response.headers, "x-api-version": VERSION, "x-trace-identifier": str(uuid4())}
     return http.Response(response.status, http.JSON, _json(response.body), headers=headers)
 
 
 def _unreadable(_status: int, reason: str) -> http.Response:
     """Respond to malformed HTTP. The API documents no status more specific than 400."""
-    return http.Response(400, http.JSON, _json(error_response(400, reason).body))
+    return _response(error_response(400, reason))
 
 
 def _json(body: Any) -> bytes:

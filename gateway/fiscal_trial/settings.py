@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class ReplayHash(StrEnum):
-    """The SHA-256 input for `X-Replay-Hash`."""
+    """The input, and for HMAC the construction, of the SHA-256 digest in `X-Replay-Hash`."""
 
     WHOLE_CONTENT = "whole_content"
     OPERATION = "operation"
@@ -15,6 +15,9 @@ class ReplayHash(StrEnum):
     RECORD_THEN_SEED = "record_then_seed"
     RECORD_ALONE = "record_alone"
     BODY_WITHOUT_METADATA = "body_without_metadata"
+    DECODED_SEED_THEN_RECORD = "decoded_seed_then_record"
+    HMAC = "hmac"
+    RECORD_AND_SEED = "record_and_seed"
 
 
 class ReplayBase64(StrEnum):
@@ -74,6 +77,34 @@ class SumsRule(StrEnum):
     CHECKED = "checked"
 
 
+class ReplayAge(StrEnum):
+    """Controls whether a record older than 24 hours can be replayed."""
+
+    LIMITED = "limited"
+    UNLIMITED = "unlimited"
+
+
+class ListOrder(StrEnum):
+    """The order of every list."""
+
+    NEWEST_FIRST = "newest_first"
+    OLDEST_FIRST = "oldest_first"
+
+
+class RejectedRecords(StrEnum):
+    """Controls whether the next record's `journal.record` links to a REJECTED record or to its predecessor."""
+
+    CHAINED = "chained"
+    SKIPPED = "skipped"
+
+
+class TimeFormat(StrEnum):
+    """Times in responses: 25 characters as documented, or with nanoseconds and `Z` as the service has sent them."""
+
+    SECONDS = "seconds"
+    NANOSECONDS = "nanoseconds"
+
+
 @dataclass(frozen=True, slots=True)
 class TrialSettings:
     """The interpretation of the documentation that the mock enforces."""
@@ -87,6 +118,10 @@ class TrialSettings:
     old_anchor: OldAnchor = OldAnchor.GOES_ON
     finishes: CompletionRule = CompletionRule.AT_ONCE
     sums: SumsRule = SumsRule.UNCHECKED
+    replay_age: ReplayAge = ReplayAge.LIMITED
+    list_order: ListOrder = ListOrder.NEWEST_FIRST
+    rejected_records: RejectedRecords = RejectedRecords.CHAINED
+    time_format: TimeFormat = TimeFormat.SECONDS
     tokens_per_minute: int = 10
 
     def with_value(self, name: str, value: str) -> TrialSettings:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
 from hashlib import sha256, sha384
 from typing import Any, Final
 
@@ -36,13 +36,18 @@ class TrialToken:
 
 @dataclass(frozen=True, slots=True)
 class TrialResource:
-    """An organization, subject, taxpayer, location or system, with the fields that it was created with."""
+    """An organization, subject, taxpayer, location or system, with the fields that the client sent."""
 
     id: str
     collection: str
     unit: str
     state: str
+    mode: str
+    """Empty for organizations and subjects."""
     fields: Mapping[str, Any]
+    metadata: Mapping[str, str]
+    created_at: datetime
+    updated_at: datetime
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +55,7 @@ class TrialRecord:
     """A signed record. `replay` is the id of the REPLAY intention that wrapped it, if any."""
 
     id: str
+    system: str
     content: Mapping[str, Any]
     metadata: Mapping[str, str]
     signed_at: datetime
@@ -61,12 +67,34 @@ class TrialRecord:
     """Id of the intention that this transaction closes."""
     used_in: str = ""
     """Id of the record that closed this intention or cancelled this receipt."""
+    refers_to: str = ""
+    """Id of the record that this one copies, corrects or cancels."""
     replay: str = ""
+    rejection: str = ""
+    """The reason, if the record is REJECTED."""
 
     @property
     def operation(self) -> str:
         """The operation type, such as TRANSACTION, EVENT or RECEIPT."""
         return str(self.content["operation"]["type"])
+
+    @property
+    def type(self) -> str:
+        """The type as responses state it, such as TRANSACTION::RECEIPT."""
+        return f"{self.content['type']}::{self.operation}"
+
+    @property
+    def state(self) -> str:
+        """An intention to transact remains ACCEPTED until its transaction arrives."""
+        if self.rejection:
+            return "REJECTED"
+        return "ACCEPTED" if self.type == "INTENTION::TRANSACTION" and not self.used_in else "COMPLETED"
+
+    @property
+    def receipt(self) -> Mapping[str, Any]:
+        """The document of a RECEIPT or CORRECTION. Other records have an empty one."""
+        operation: Mapping[str, Any] = self.content["operation"]
+        return operation if self.operation == "RECEIPT" else dict(operation.get("data", {}))
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +114,7 @@ class OutageReplay:
 
 @dataclass(frozen=True, slots=True)
 class RecordChain:
-    """The records of one system, in the order of their chain."""
+    """The records of one system in order of arrival, including REJECTED ones and the server's own closings."""
 
     records: Mapping[str, TrialRecord] = field(default_factory=dict)
     last: str = ""
@@ -102,6 +130,15 @@ class CachedResponse:
     request: bytes
     response: TrialResponse
     at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class RecordRefusal:
+    """An injected fault: refuse every record whose body, as canonical JSON, contains `text`."""
+
+    text: str
+    as_rejected: bool = False
+    """True to store the record as REJECTED and respond with 200, false to respond with 400."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +158,10 @@ class TrialState:
     """By idempotency key."""
     tokens_issued: tuple[datetime, ...] = ()
     """Issue times within the last minute, for rate limiting."""
+    refusals: tuple[RecordRefusal, ...] = ()
+
+    def with_chain(self, system: str, chain: RecordChain) -> TrialState:
+        return replace(self, chains={**self.chains, system: chain})
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +174,7 @@ class ValidatedCall:
     account: TrialAccount
     headers: Mapping[str, str]
     content: Mapping[str, Any]
+    """The body's `content`, or the query of a GET."""
     metadata: Mapping[str, str]
 
 
@@ -145,11 +187,11 @@ def secret_bytes(state: TrialState, call: ValidatedCall, purpose: str, size: int
     return derived[:size]
 
 
-def new_id(state: TrialState, call: ValidatedCall, purpose: str) -> str:
-    """Return a version 7 UUID (timestamp, then random bits), as the real server does."""
-    milliseconds = int(call.now.timestamp() * 1000) & (1 << 48) - 1
-    random_bits = int.from_bytes(secret_bytes(state, call, purpose, 10))
-    number = milliseconds << 80 | 7 << 76 | (random_bits >> 64 & 0xFFF) << 64 | 2 << 62 | random_bits & (1 << 62) - 1
+def new_id(state: TrialState, call: ValidatedCall, purpose: str, version: int = 7) -> str:
+    """Return a UUID of version 7 (a timestamp, then random bits) or 4 (only random bits)."""
+    bits = int.from_bytes(secret_bytes(state, call, purpose, 16))
+    prefix = int(call.now.timestamp() * 1000) & (1 << 48) - 1 if version == 7 else bits >> 80
+    number = prefix << 80 | version << 76 | (bits >> 64 & 0xFFF) << 64 | 2 << 62 | bits & (1 << 62) - 1
     digits = f"{number:032x}"
     return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
 
@@ -157,11 +199,6 @@ def new_id(state: TrialState, call: ValidatedCall, purpose: str) -> str:
 def sign(previous_signature: str, id_: str, content: Mapping[str, Any], signed_at: datetime) -> str:
     """Return a mock signature: SHA-384 of the record and the previous signature, in URL-safe base64."""
     signed = canonical_json(
-        {"before": previous_signature, "content": content, "id": id_, "signed_at": format_response_time(signed_at)}
+        {"before": previous_signature, "content": content, "id": id_, "signed_at": signed_at.isoformat()}
     )
     return urlsafe_b64encode(sha384(signed).digest()).decode("ascii")
-
-
-def format_response_time(moment: datetime) -> str:
-    """Format a time in UTC with nanoseconds, as responses do. Requests use a different format."""
-    return f"{moment.astimezone(UTC).replace(tzinfo=None).isoformat(timespec='microseconds')}000Z"

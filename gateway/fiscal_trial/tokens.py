@@ -9,13 +9,14 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from gateway.fiscal_trial.rendering import render_time
 from gateway.fiscal_trial.state import (
     DAY,
     TrialAccount,
     TrialState,
     TrialToken,
     ValidatedCall,
-    format_response_time,
+    new_id,
     secret_bytes,
 )
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
@@ -37,7 +38,7 @@ def authenticate(state: TrialState, headers: Mapping[str, str], now: datetime) -
         raise TrialApiError(401, "this token was not issued here")
     if now >= token.expires_at:
         raise TrialApiError(
-            401, f"this token expired at {format_response_time(token.expires_at)}: tokens live for 24 hours"
+            401, f"this token expired at {render_time(state.settings, token.expires_at)}: tokens live for 24 hours"
         )
     return token.account
 
@@ -53,13 +54,15 @@ def issue(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialS
     account = state.accounts.get(call.content["key"])
     if account is None or account.secret != call.content["secret"]:
         raise TrialApiError(401, "invalid API key or secret")
-    bearer = urlsafe_b64encode(secret_bytes(state, call, "bearer", _BEARER_BYTES)).decode("ascii")
+    bearer = urlsafe_b64encode(secret_bytes(state, call, f"bearer {account.subject}", _BEARER_BYTES)).decode("ascii")
     token = TrialToken(account, call.now + DAY)
     content = {
+        "id": new_id(state, call, "token", version=4),
         "authentication": {
+            "type": "JWT",
             "bearer": bearer,
-            "issued_at": format_response_time(call.now),
-            "expires_at": format_response_time(token.expires_at),
+            "issued_at": render_time(state.settings, call.now),
+            "expires_at": render_time(state.settings, token.expires_at),
         },
         "organization": {"id": account.unit or account.organization},
         "subject": {"id": account.subject},

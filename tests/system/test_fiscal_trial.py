@@ -90,9 +90,10 @@ def trial(shared: Trial) -> Trial:
 def test_answers_carry_a_trace_and_refusals_name_the_rule(trial: Trial) -> None:
     status, content, response = trial.sale()
     assert (status, content["state"], content["mode"]) == (200, "ACCEPTED", "PROCESSING")
-    assert response.headers["X-Trace-Identifier"]
+    assert response.headers["X-Trace-Identifier"] and response.headers["X-Api-Version"] == "2026-06-01"
+    assert response.headers["X-Idempotency-Replayed"] == "false"
     status, content, _ = trial.sale(key="1")
-    assert (status, content["code"]) == (400, "E_BAD_REQUEST") and "X-Idempotency-Key" in content["message"]
+    assert (status, content["code"]) == (400, "E_BAD_REQUEST") and "x-idempotency-key" in content["message"]
 
 
 def test_record_made_offline_is_replayed_after_the_last_one_made_online(trial: Trial) -> None:
@@ -108,13 +109,14 @@ def test_record_made_offline_is_replayed_after_the_last_one_made_online(trial: T
     content = {**trial.intention(), "operation": operation}
     made = replay_hash(content, ReplayHash.WHOLE_CONTENT, ReplayBase64.STANDARD)
     wrong = trial.ask("/records", content, x_replay_hash=made[::-1], x_replay_remaining="0")
-    assert wrong[0] == 400 and "X-Replay-Hash" in wrong[1]["message"]
+    assert wrong[0] == 422 and "X-Replay-Hash" in wrong[1]["message"]
     status, replayed, _ = trial.ask("/records", content, x_replay_hash=made, x_replay_remaining="0")
     assert (status, replayed["journal"]["record"]) == (200, {"id": online["id"]})
 
 
 @pytest.mark.parametrize(
-    ("trouble", "status", "retry_after"), [("refuse 500", 500, None), ("busy 7", 429, "7"), ("down 9", 503, "9")]
+    ("trouble", "status", "retry_after"),
+    [("refuse 500", 500, None), ("refuse 503", 503, "1"), ("busy 7", 429, "7"), ("down 9", 503, "9")],
 )
 def test_fault_applies_once_or_until_cleared(trial: Trial, trouble: str, status: int, retry_after: str | None) -> None:
     held = trial.held()
@@ -173,13 +175,34 @@ def test_delayed_response_arrives(trial: Trial) -> None:
     assert trial.sale()[0] == 200
 
 
-def test_rejection_with_status_200_records_nothing(trial: Trial) -> None:
+def test_rejection_with_status_200_declares_nothing(trial: Trial) -> None:
     held = trial.held()
     trial.does("means-no")
     trial.sign_in()
     status, content, _ = trial.sale()
     assert (status, content["state"], content["logs"][0]["severity"]) == (200, "REJECTED", "ERROR")
     assert trial.held() == held
+
+
+def test_records_containing_a_text_are_refused_until_cleared(trial: Trial) -> None:
+    event = {**trial.intention(), "operation": {"type": "EVENT", "code": "1", "description": "bad apple"}}
+    trial.does("reject-containing bad apple")
+    rejected = trial.ask("/records", event)[1]
+    assert (rejected["state"], trial.sale()[1]["state"]) == ("REJECTED", "ACCEPTED")
+    assert json.loads(trial.ask(f"/records/{rejected['id']}?operation")[1]["operation"]) == event["operation"]
+    trial.does("well")
+    trial.does("refuse-containing bad apple")
+    assert (trial.ask("/records", event)[0], trial.sale()[0]) == (400, 200)
+    trial.does("well")
+    assert trial.ask("/records", event)[1]["state"] == "COMPLETED"
+
+
+def test_system_is_suspended_and_resumed_by_command(trial: Trial) -> None:
+    (system,) = trial.began["systems"]
+    trial.request(f"mode SUSPENDED {system}", "mode")
+    assert (trial.sale()[0], trial.ask(f"/systems/{system}")[1]["mode"]) == (405, "SUSPENDED")
+    trial.request("mode OPERATIVE", "mode")
+    assert trial.sale()[0] == 200
 
 
 def test_advancing_the_clock_expires_the_token(trial: Trial) -> None:

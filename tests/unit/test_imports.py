@@ -32,7 +32,8 @@ PURE: Final = tuple(
     gateway.fiscal.settings gateway.fiscal.state
     gateway.fiscal.takeover gateway.fiscal_trial.faults
     gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal
-    gateway.fiscal_trial.records gateway.fiscal_trial.replay
+    gateway.fiscal_trial.pagination gateway.fiscal_trial.records gateway.fiscal_trial.rendering
+    gateway.fiscal_trial.replay
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
     gateway.fiscal_trial.settings
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
