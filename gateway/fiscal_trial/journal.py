@@ -19,16 +19,16 @@ def report(state: TrialState) -> list[dict[str, Any]]:
 
 
 def _summarise_chain(chain: RecordChain) -> dict[str, Any]:
-    """Summarise a chain. `duplicates` are receipts declared twice; `copies` are DUPLICATE records, for reprints."""
+    """Summarise a chain. `duplicates` are documents declared twice; `copies` are DUPLICATE records, for reprints."""
     submitted = [record for record in chain.records.values() if record.content["type"] != "CLOSING"]
     records = [record for record in submitted if not record.rejection]
     operations = Counter(record.operation for record in records)
-    numbers = [_document_number(record) for record in records if record.operation == "RECEIPT"]
+    numbers = [_document_number(record) for record in records if record.receipt]
     duplicates = sorted(number for number, count in Counter(numbers).items() if count > 1)
     gaps = list(_gaps(numbers))
     return {
         "is_unbroken": is_unbroken(chain),
-        "sales": len(numbers),
+        "sales": operations["RECEIPT"],
         "corrections": operations["CORRECTION"],
         "cancellations": operations["CANCELLATION"],
         "copies": operations["DUPLICATE"],

@@ -9,6 +9,7 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 import pytest
+from gateway.fiscal_trial.schemas import RECORD
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
 from gateway.fiscal.formats import canonical_json, document_number, format_euros, format_timestamp
@@ -23,7 +24,6 @@ from gateway.fiscal.records import (
     records_of,
 )
 from gateway.fiscal.settings import Settings, WristbandPayment
-from gateway.fiscal_trial.schemas import RECORD
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue

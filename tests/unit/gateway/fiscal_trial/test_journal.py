@@ -36,3 +36,12 @@ def test_journal_gives_corrections_copies_and_payment_types(client):
         ["DUPLICATE", "", "", [], "B07-1", "1"],
     ]
     assert "TRANSACTION CORRECTION B07-2 of B07-1 13.00 OTHER" in format_report(client.state)
+
+
+def test_corrections_count_towards_gaps_and_duplicates(client):
+    sold = client.sell("B07-1")["id"]
+    for _ in range(2):
+        client.ok("POST", "/records", transaction(client.begin_sale(), correction(sold, numbered("B07-2"))))
+    client.sell("B07-3")
+    (system,) = report(client.state)
+    assert (system["sales"], system["gaps"], system["duplicate_numbers"]) == (2, 0, ["B07-2"])
