@@ -28,11 +28,18 @@ BEHAVIOURS: Final = {
     "pays": "charges the card and approves",
     "declines": "declines",
     "late SECONDS": "charges the card and approves after a delay",
+    "no-numbers": "charges the card and approves without a card or authorisation number",
+    "at-once 10|11": "responds at once with that status, before any card; charges nothing",
+    "at-once 10|11 pays|declines": "the same, followed a second later by the final response",
     "silent": "charges nothing and never responds",
     "drops": "charges the card and disconnects without responding",
     "garbage": "charges nothing and sends a malformed response",
 }
-_BEHAVIOUR_PATTERN: Final = re.compile(r"pays|declines|late ([0-9]{1,4}(?:\.[0-9]{1,3})?)|silent|drops|garbage")
+_BEHAVIOUR_PATTERN: Final = re.compile(
+    r"pays|declines|late (?P<delay>[0-9]{1,4}(?:\.[0-9]{1,3})?)|no-numbers|silent|drops|garbage"
+    r"|at-once (?P<status>1[01])(?: (?P<final>pays|declines))?"
+)
+_FINAL_RESPONSE_S: Final = 1.0
 _REQUIRED_TAGS: Final = {Tag.AMOUNT, Tag.ACTION, Tag.CURRENCY, Tag.TILL}
 """Requests have no framing, so a request is complete once these fields have arrived."""
 
@@ -41,18 +48,21 @@ class SimulatedTerminal:
     def __init__(self, output: Output) -> None:
         self._output = output
         self._behaviour, self._late_s = "pays", 0.0
+        self._interim_status: str | None = None
         self._taken: list[tuple[str, int]] = []
         """Currency code and amount of each charge. Refunds are negative."""
 
     def handle_command(self, line: str) -> None:
         if match := _BEHAVIOUR_PATTERN.fullmatch(line):
-            self._behaviour, self._late_s = line, float(match[1] or 0)
+            self._interim_status = match["status"]
+            self._behaviour = (match["final"] or "silent") if self._interim_status else line
+            self._late_s = _FINAL_RESPONSE_S if match["final"] else float(match["delay"] or 0)
             self._output.emit("does", f"from now on: {line}", behaviour=line)
         elif line == "taken":
             amounts = ", ".join(currency_of(code).format(amount) for code, amount in self._taken) or "nothing"
             self._output.emit("taken", f"taken: {amounts}", amounts_minor=[amount for _, amount in self._taken])
         else:
-            choices = "".join(f"\n  {typed:<14}{meaning}" for typed, meaning in BEHAVIOURS.items())
+            choices = "".join(f"\n  {typed:<29}{meaning}" for typed, meaning in BEHAVIOURS.items())
             self._output.emit("help", f"type taken, or one of these:{choices}")
 
     async def handle_connection(self, stream: trio.abc.Stream) -> None:
@@ -75,29 +85,24 @@ class SimulatedTerminal:
             raise BadCaisseMessage("the amount is not a number")
         code = next((code for code, number in NUMBERS.items() if number == request[Tag.CURRENCY]), "XXX")
         amount = int(request[Tag.AMOUNT]) * (-1 if request[Tag.ACTION] == "1" else 1)
-        behaviour = self._behaviour
+        behaviour, late_s, interim_status = self._behaviour, self._late_s, self._interim_status
+        if request.get(Tag.RESPONSE_TIME) == "1":
+            behaviour, late_s, interim_status = "silent", 0.0, PaymentStatus.UNDER_WAY
         self._output.emit("asked", f"asked for {currency_of(code).format(amount)}", currency=code, amount_minor=amount)
-        await trio.sleep(self._late_s)
+        if interim_status is not None:
+            await self._respond(stream, encode_message(request | {Tag.STATUS: interim_status}))
+        await trio.sleep(late_s)
         if behaviour not in {"declines", "silent", "garbage"}:
             self._taken.append((code, amount))
-        response = b""
-        match behaviour:
-            case "silent" | "drops":
-                pass
-            case "garbage":
-                response = b"\x02garbage\x03"
-            case "declines":
-                response = encode_message(
-                    {"CZ": "0300", Tag.STATUS: PaymentStatus.NOT_DONE, Tag.CAUSE: "04", Tag.AMOUNT: "0" * 12}
-                )
-            case _:
-                approval = {Tag.STATUS: PaymentStatus.DONE, Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"}
-                response = encode_message(request | {Tag.AMOUNT: f"{abs(amount):012d}"} | approval)
+        await self._respond(stream, _final_response(behaviour, request))
+        # The register, not the terminal, closes the connection after a response.
+        while behaviour != "drops" and await stream.receive_some():
+            pass
+
+    async def _respond(self, stream: trio.abc.Stream, response: bytes) -> None:
         message = response.decode("ascii")
         self._output.emit("answered", f"answered {message!r}" if response else "answered nothing", message=message)
         await stream.send_all(response)
-        while behaviour == "silent" and await stream.receive_some():
-            pass
 
     async def run(self, port: int) -> None:
         """Serve connections and commands from standard input until cancelled."""
@@ -111,6 +116,23 @@ class SimulatedTerminal:
             nursery.start_soon(trio.serve_listeners, self.handle_connection, listeners)
             async for line in lines:
                 self.handle_command(line)
+
+
+def _final_response(behaviour: str, request: dict[str, str]) -> bytes:
+    approval = request | {Tag.AMOUNT: request[Tag.AMOUNT].zfill(12), Tag.STATUS: PaymentStatus.DONE}
+    match behaviour:
+        case "silent" | "drops":
+            return b""
+        case "garbage":
+            return b"\x02garbage\x03"
+        case "declines":
+            return encode_message(
+                {"CZ": "0300", Tag.STATUS: PaymentStatus.NOT_DONE, Tag.CAUSE: "04", Tag.AMOUNT: "0" * 12}
+            )
+        case "no-numbers":
+            return encode_message(approval)
+        case _:
+            return encode_message(approval | {Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"})
 
 
 @click.command()

@@ -3,7 +3,7 @@
 A message is a sequence of ASCII tag-length-value fields, starting with `CZ`. Tags have 2 characters and lengths have 3
 digits. This message, without the spaces, requests EUR 6.50::
 
-    CZ0040300 CJ012012345678901 CA00201 CE003978 BF0010 CD0010 CB003650
+    CZ0040300 CJ012012345678901 CA00201 CE003978 BA0010 CD0010 CB003650
 
 The protocol has no framing, so a response is considered complete when both conditions hold:
 
@@ -11,8 +11,10 @@ The protocol has no framing, so a response is considered complete when both cond
 2. The terminal has closed the connection or has been silent for `CARD_TERMINAL_PAUSE_S`.
 
 The first alone would truncate a response that TCP splits between fields, and the second alone would accept a dropped
-connection. A connection dropped exactly between fields satisfies both, so :mod:`.terminal` also requires an approval
+connection. A connection dropped exactly between fields satisfies both, so :mod:`.outcome` also requires an approval
 to echo the request's fields.
+
+Requests omit `BF` (partial approval), which newer Ingenico software is reported to mishandle.
 """
 
 from __future__ import annotations
@@ -37,8 +39,8 @@ class Tag(StrEnum):
     AMOUNT = "CB"
     ACTION = "CD"
     CURRENCY = "CE"
-    PART = "BF"
-    """Flag that allows partial approval."""
+    RESPONSE_TIME = "BA"
+    """0 asks for a response at the end of the transaction, and 1 for an immediate one."""
     STATUS = "AE"
     CAUSE = "AF"
     CARD = "AA"
@@ -77,7 +79,7 @@ class PaymentRequest:
             Tag.PROTOCOL: "012345678901",  # Mandatory, but meaningless over IP.
             Tag.TILL: f"{self.till:02d}",
             Tag.CURRENCY: self.currency,
-            Tag.PART: "0",
+            Tag.RESPONSE_TIME: "0",
             Tag.ACTION: "1" if self.is_refund else "0",
             Tag.AMOUNT: f"{self.amount_minor:02d}",
         }
@@ -89,12 +91,17 @@ def encode_message(fields: Mapping[str, str]) -> bytes:
 
 
 class MessageReader:
-    """Incremental parser for one message. `fields` has the values parsed so far, by tag."""
+    """Incremental parser for one connection. `messages` has the values parsed so far, by message and tag."""
 
     def __init__(self) -> None:
-        self.fields: dict[str, str] = {}
+        self.messages: list[dict[str, str]] = [{}]
         self._buffer = b""
         self._received_bytes = 0
+
+    @property
+    def fields(self) -> dict[str, str]:
+        """The fields of the latest message."""
+        return self.messages[-1]
 
     @property
     def may_be_complete(self) -> bool:
@@ -112,6 +119,8 @@ class MessageReader:
             end = _HEADER_BYTES + value_bytes
             if len(self._buffer) < end:
                 return
+            if tag == Tag.VERSION and self.fields:
+                self.messages.append({})
             self.fields[tag] = _decode_ascii(self._buffer[_HEADER_BYTES:end], f"the value of {tag}")
             self._buffer = self._buffer[end:]
 
@@ -120,7 +129,7 @@ class MessageReader:
         length = self._buffer[_TAG_BYTES:_HEADER_BYTES]
         if not self.fields and tag != Tag.VERSION:
             raise BadCaisseMessage(f"it begins with {tag!r} instead of {Tag.VERSION}, so it is not Caisse-AP")
-        if tag in self.fields:
+        if tag in self.fields and tag != Tag.VERSION:
             raise BadCaisseMessage(f"{tag} occurs twice")
         if not length.isdigit():
             raise BadCaisseMessage(f"the length of {tag} is not a number")

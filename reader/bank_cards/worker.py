@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 import trio
@@ -10,9 +11,10 @@ import trio
 from mesh.core.currency import Currency
 from mesh.messages import _
 from mesh.shell.net.network import Endpoint
-from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalResponse
+from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse
+from reader.bank_cards.terminal import CardTerminal, OnUnclear
 from reader.tap.commands import BankCardResult, Command
-from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown, RequestCardPayment
+from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown, RequestCardPayment, TerminalResult
 
 STILL_BUSY: Final = _("the terminal is still busy with the card before")
 
@@ -26,10 +28,12 @@ class CardTerminalWorker:
         self._terminal = None if address is None else CardTerminal(address)
         self._currency, self._commands = currency, commands
         self._send, self._requests = trio.open_memory_channel[RequestCardPayment](1)
-        self._is_busy = False
+        self._unanswered = set[int]()
+        """The request to which the terminal has not responded at all, if any."""
+        self._exchange = trio.CancelScope()
 
     def submit(self, payment: RequestCardPayment) -> None:
-        """Start a payment. The checkout receives the result as a `BankCardResult` command."""
+        """Start a payment. The checkout receives `BankCardResult` commands, of which at most the last is definite."""
         self._send.send_nowait(payment)
 
     async def run(self) -> None:
@@ -41,21 +45,26 @@ class CardTerminalWorker:
     async def _handle(self, payment: RequestCardPayment) -> None:
         # Staff can abandon a request that the terminal is still processing. Reject later requests rather than queue
         # them, or a card could be charged for an order that staff have also abandoned.
-        if self._is_busy:
+        if self._unanswered:
             await self._commands.send(BankCardResult(CardNotCharged(STILL_BUSY), payment.request))
             return
-        self._is_busy = True
-        try:
-            result = await self._charge(payment)
-        finally:
-            self._is_busy = False
+        # The last request may still await a final response after an unclear one, but staff have resolved it by now.
+        self._exchange.cancel()
+        self._unanswered.add(payment.request)
+        result: TerminalResult = CardResultUnknown()
+        with trio.CancelScope() as self._exchange:
+            result = await self._charge(payment, partial(self._report, payment, CardResultUnknown(has_responded=True)))
+        await self._report(payment, result)
+
+    async def _report(self, payment: RequestCardPayment, result: TerminalResult) -> None:
+        self._unanswered.discard(payment.request)
         await self._commands.send(BankCardResult(result, payment.request))
 
-    async def _charge(self, payment: RequestCardPayment) -> CardCharged | CardNotCharged | CardResultUnknown:
+    async def _charge(self, payment: RequestCardPayment, on_unclear: OnUnclear) -> TerminalResult:
         if self._terminal is None:
             return CardResultUnknown(is_manual=True)
         response = await self._terminal.charge(
-            abs(payment.amount_minor), self._currency(), is_refund=payment.amount_minor < 0
+            abs(payment.amount_minor), self._currency(), is_refund=payment.amount_minor < 0, on_unclear=on_unclear
         )
         match response:
             case TerminalResponse(TerminalOutcome.PAID, reference=reference):

@@ -201,6 +201,14 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("CARD CHARGED"),
         _("Your card was charged."),
     ),
+    TapNotice.CHECK_LAST_CARD: NoticeStyle(
+        _(
+            "The card terminal has now responded, and does not confirm what you entered for the last card. Look at its "
+            "display or slip. If your entry was wrong, charge or refund that amount on the terminal itself."
+        ),
+        _("CHECK THE LAST CARD"),
+        _("One moment, please."),
+    ),
     TapNotice.TOO_MANY_PARTS: NoticeStyle(
         _("The order is paid in too many parts: one more has to pay all that is left, {amount}."),
         _("TOO MANY PARTS"),

@@ -172,9 +172,9 @@ class Checkout:
         if isinstance(phase, AwaitingTerminal | ConfirmingCharge) and phase.request == request:
             if isinstance(phase, AwaitingTerminal) or not isinstance(result, events.CardResultUnknown):
                 self.handle(result)
-        elif isinstance(result, events.CardCharged) and request != self.machine.last_charged_request:
+        elif notice := _late_result_notice(result, was_recorded=request == self.machine.last_charged_request):
             operation = Operation.REFUND if request in self._card_refunds else None
-            self.pending.append(events.Show(events.Amber(TapNotice.CHARGED_AFTER_ALL, operation=operation)))
+            self.pending.append(events.Show(events.Amber(notice, operation=operation)))
 
     def next_action(self) -> CheckoutAction:
         """Dequeue the next action. This may sign a record, so do not call it while holding the views' lock."""
@@ -234,3 +234,16 @@ class Checkout:
             seal(draft.record, self._identity.signer, None if terms is None else terms.card_mac_key)
         )
         return OpenIntent(intent, False, 1 + max((opened.sequence for opened in self.machine.open_intents), default=0))
+
+
+def _late_result_notice(result: events.TerminalResult, *, was_recorded: bool) -> TapNotice | None:
+    """Return a warning if the terminal's result casts doubt on the outcome that staff have already entered."""
+    match result:
+        case events.CardCharged() if not was_recorded:
+            return TapNotice.CHARGED_AFTER_ALL
+        case events.CardNotCharged() if was_recorded:
+            return TapNotice.CHECK_LAST_CARD
+        case events.CardResultUnknown(has_responded=True) if not was_recorded:
+            return TapNotice.CHECK_LAST_CARD
+        case _:
+            return None

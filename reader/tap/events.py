@@ -130,6 +130,8 @@ class CardResultUnknown:
 
     is_manual: bool = False
     """True if no terminal is connected, so that staff key in every payment."""
+    has_responded: bool = False
+    """True for an unclear response, as opposed to a timeout or a lost connection."""
 
 
 StaffEvent: TypeAlias = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
@@ -200,6 +202,7 @@ class TapNotice(Enum):
     CARD_NOT_CHARGED = "card_not_charged"
     SOLD_BEFORE_RESTART = "sold_before_restart"
     CHARGED_AFTER_ALL = "charged_after_all"
+    CHECK_LAST_CARD = "check_last_card"
     TOO_MANY_PARTS = "too_many_parts"
     PART_CREDITED = "part_credited"
     TOP_UP_PAID = "top_up_paid"

@@ -266,7 +266,7 @@ def reread_card_terminal(data: bytes) -> bytes:
     reader.feed(data[len(data) // 2 :])
     if not reader.may_be_complete:
         raise PeerError("it breaks off")
-    return caisse_ap.encode_message(reader.fields)
+    return b"".join(map(caisse_ap.encode_message, reader.messages))
 
 
 PLAIN: Final = {

@@ -11,7 +11,11 @@ import trio
 from mesh.core.currency import currency_of
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards import terminal as card_terminal
-from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalResponse
+from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse
+from reader.bank_cards.terminal import CardTerminal
+from reader.bank_cards.worker import CardTerminalWorker
+from reader.tap.commands import BankCardResult, Command
+from reader.tap.events import CardCharged, CardResultUnknown, RequestCardPayment
 from tests.programs import Program
 from tests.system.commands import CARD_TERMINAL
 
@@ -66,6 +70,25 @@ async def test_terminal_that_takes_the_money_and_hangs_up_is_asked_once(terminal
     response = await charge(terminal)
     assert response.outcome is TerminalOutcome.UNKNOWN and response.reason.endswith("what does the terminal show?")
     assert terminal.taken() == [650]
+
+
+async def test_next_payment_does_not_wait_for_a_final_response_that_never_comes(terminal: Terminal) -> None:
+    send, results = trio.open_memory_channel[Command](0)
+    worker = CardTerminalWorker(terminal.address, lambda: EUR, send)
+    unclear = CardResultUnknown(has_responded=True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(worker.run)
+        terminal.set_behaviour("no-numbers")
+        worker.submit(RequestCardPayment(650, 1))
+        assert await results.receive() == BankCardResult(unclear, 1)
+        terminal.set_behaviour("at-once 10 pays")
+        worker.submit(RequestCardPayment(-200, 2))
+        async for result in results:
+            if result not in {BankCardResult(CardResultUnknown(), 1), BankCardResult(unclear, 2)}:
+                break
+        assert result == BankCardResult(CardCharged(b"************1234 123456"), 2)
+        nursery.cancel_scope.cancel()
+    assert terminal.taken() == [650, -200]
 
 
 async def test_malformed_response_leaves_the_payment_unknown(terminal: Terminal) -> None:

@@ -1,7 +1,7 @@
 """A simulated bank card terminal that records what it actually charged.
 
-The terminal usually approves or declines promptly. Sometimes it responds late or never, and then only its display shows
-the result. It runs on a battery, so it completes a charge even if the register loses power and misses the response.
+The terminal usually approves or declines promptly. Sometimes it responds unclearly, late or never, and then only its
+display shows the result. It runs on a battery, so it completes a charge even if the register loses power.
 """
 
 from __future__ import annotations
@@ -31,6 +31,18 @@ class TerminalBehaviour(Enum):
     DISCONNECTS = "disconnects"
     """The card is charged, but the connection breaks before the response."""
     CHARGES_LATE = "charges late"
+    CHARGES_WITHOUT_NUMBERS = "charges without numbers"
+    """The approval has no card or authorisation number, so the register cannot tell it from an interim response."""
+    CHARGES_AFTER_INTERIM = "charges after an interim response"
+    DECLINES_AFTER_INTERIM = "declines after an interim response"
+
+
+_INTERIM: Final = {TerminalBehaviour.CHARGES_AFTER_INTERIM, TerminalBehaviour.DECLINES_AFTER_INTERIM}
+_DECLINING: Final = {
+    TerminalBehaviour.DECLINES,
+    TerminalBehaviour.DECLINES_SILENTLY,
+    TerminalBehaviour.DECLINES_AFTER_INTERIM,
+}
 
 
 @dataclass(slots=True, eq=False)
@@ -69,21 +81,25 @@ class SimCardTerminal:
         failures = [behaviour for behaviour in TerminalBehaviour if behaviour is not TerminalBehaviour.CHARGES]
         behaviour = self._rng.choice(failures) if misbehaves else TerminalBehaviour.CHARGES
         after_s = self._rng.uniform(*(LATE_RESPONSE_S if behaviour is TerminalBehaviour.CHARGES_LATE else RESPONSE_S))
+        if behaviour in _INTERIM:
+            self._clock.after(RESPONSE_S[0] / 2, lambda: respond(CardResultUnknown(has_responded=True)))
         self._clock.after(after_s, lambda: self._complete(request, behaviour))
 
     def _complete(self, request: ChargeAttempt, behaviour: TerminalBehaviour) -> None:
         request.is_finished = True
-        request.has_charged = behaviour not in {TerminalBehaviour.DECLINES, TerminalBehaviour.DECLINES_SILENTLY}
+        request.has_charged = behaviour not in _DECLINING
         if request.has_charged:
             self.charged_minor += request.amount_minor
             self.unreported += [request] * request.was_denied
         match behaviour:
-            case TerminalBehaviour.CHARGES | TerminalBehaviour.CHARGES_LATE:
+            case TerminalBehaviour.CHARGES | TerminalBehaviour.CHARGES_LATE | TerminalBehaviour.CHARGES_AFTER_INTERIM:
                 request.respond(CardCharged(b"***1234 77"))
-            case TerminalBehaviour.DECLINES:
+            case TerminalBehaviour.DECLINES | TerminalBehaviour.DECLINES_AFTER_INTERIM:
                 request.respond(CardNotCharged("the card was refused"))
             case TerminalBehaviour.DISCONNECTS:
                 request.respond(CardResultUnknown())
+            case TerminalBehaviour.CHARGES_WITHOUT_NUMBERS:
+                request.respond(CardResultUnknown(has_responded=True))
             case TerminalBehaviour.CHARGES_SILENTLY | TerminalBehaviour.DECLINES_SILENTLY:
                 pass
 

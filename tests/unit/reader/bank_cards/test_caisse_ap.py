@@ -12,7 +12,8 @@ from mesh.core.currency import currency_of
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_MESSAGE_BYTES_MAX, CARD_TERMINAL_PAUSE_S
 from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentRequest, encode_message
-from reader.bank_cards.terminal import TerminalOutcome, TerminalResponse, send_request
+from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse, classify
+from reader.bank_cards.terminal import send_request
 
 EUR = currency_of("EUR")
 REQUEST = PaymentRequest(650, "978").fields()
@@ -52,12 +53,12 @@ async def outcome_of(fields: Mapping[str, str]) -> TerminalOutcome:
 
 
 def test_request_for_six_euros_fifty_is_the_documented_one():
-    assert encode_message(REQUEST) == b"CZ0040300CJ012012345678901CA00201CE003978BF0010CD0010CB003650"
+    assert encode_message(REQUEST) == b"CZ0040300CJ012012345678901CA00201CE003978BA0010CD0010CB003650"
 
 
 def test_smallest_amount_has_the_two_digits_that_a_terminal_needs():
     assert encode_message(PaymentRequest(5, "978", till=7, is_refund=True).fields()).endswith(
-        b"CA00207CE003978BF0010CD0011CB00205"
+        b"CA00207CE003978BA0010CD0011CB00205"
     )
 
 
@@ -134,9 +135,9 @@ async def test_endless_response_is_aborted(pause_s, autojump_clock):
 
 
 async def test_truncated_approval_is_never_a_decline():
-    """A response counts as paid only once all echoed fields have arrived."""
+    """A response counts as paid only once all echoed fields and the card number have arrived."""
     data = encode_message(PAID)
-    enough = data.index(b"AA016")
+    enough = data.index(b"AC006")
     for cut in range(len(data)):
         outcome = (await exchange(data[:cut])).outcome
         assert outcome is TerminalOutcome.UNKNOWN or (cut >= enough and outcome is TerminalOutcome.PAID)
@@ -184,7 +185,7 @@ async def test_payment_keeps_the_masked_card_and_the_authorisation():
         ({"AA": "4970101234567890"}, b"************7890 123456"),
         ({"AA": "497010######7890   "}, b"************7890 123456"),
         ({"AA": "7890", "AC": "4970101234567890"}, b"7890 "),
-        ({"AA": "", "AC": ""}, b" "),
+        ({"AA": ""}, b" 123456"),
         ({"AA": "4" * 400, "AC": "4" * 400}, b"*" * 15 + b"4444 "),
     ],
 )
@@ -206,6 +207,13 @@ async def test_whole_card_number_is_never_kept(changes, stored):
         {"AE": "99"},
         {"AE": "01", "AF": "01"},
         {"AE": "01", "AF": "04", "CB": "700"},
+        {"AE": "01", "AF": "04", "CB": "6.50"},
+        {"AE": "01", "AF": "04", "CE": "840"},
+        {"AE": "01", "AF": "04", "CD": "1"},
+        {"AE": ""},
+        {"AA": "", "AC": ""},
+        {"AA": "#" * 16, "AC": "000000"},
+        {"AA": " " * 19, "AC": " " * 6},
     ],
 )
 async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(changes):
@@ -225,3 +233,59 @@ async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount():
 
 async def test_decline_with_unknown_reason_code_is_a_decline():
     assert await outcome_of(RED_BUTTON | {"AF": "57"}) is TerminalOutcome.DECLINED
+
+
+@pytest.mark.parametrize("is_refund", [False, True])
+@pytest.mark.parametrize(
+    ("names", "outcome"),
+    [
+        ("11", "unknown"),
+        ("10", "unknown"),
+        ("11, 10", "unknown"),
+        ("card", "paid"),
+        ("authorisation", "paid"),
+        ("11, card", "paid"),
+        ("10, 11, card", "paid"),
+        ("11, refused", "declined"),
+        ("10, refused", "declined"),
+        ("card, refused", "unknown"),
+        ("refused, card", "unknown"),
+        ("99, refused", "unknown"),
+        ("other amount, refused", "unknown"),
+    ],
+)
+def test_outcome_of_a_sequence_of_messages(names, outcome, is_refund):
+    request = PaymentRequest(650, "978", is_refund=is_refund).fields()
+    changes = {
+        "card": {"AE": "10", "AA": "497010######7890"},
+        "authorisation": {"AE": "10", "AC": "A1B2C3"},
+        "refused": {"AE": "01", "AF": "04"},
+        "other amount": {"AE": "10", "CB": "700"},
+    }
+    data = b"".join(encode_message(request | changes.get(name, {"AE": name})) for name in names.split(", "))
+    assert classify(request, read(data).messages, EUR).outcome is TerminalOutcome(outcome)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "outcome"),
+    [
+        (encode_message(REQUEST | {"AE": "11"}), encode_message(PAID), TerminalOutcome.PAID),
+        (encode_message(REQUEST | {"AE": "10"}), encode_message(RED_BUTTON), TerminalOutcome.DECLINED),
+        (encode_message(REQUEST | {"AE": "10"}), b"", TerminalOutcome.UNKNOWN),
+        (encode_message(REQUEST), b"", TerminalOutcome.UNKNOWN),
+        (encode_message(PAID)[:30], encode_message(PAID)[30:], TerminalOutcome.PAID),
+        (b"garbage", b"", TerminalOutcome.UNKNOWN),
+    ],
+    ids=["11 then paid", "10 then declined", "10 alone", "no status", "stalled", "malformed"],
+)
+async def test_unclear_response_is_reported_before_the_final_one(first, second, outcome, autojump_clock):
+    till, terminal = trio.testing.memory_stream_pair()
+    reports = []
+
+    async def on_unclear() -> None:
+        reports.append(await terminal.receive_some())
+        await terminal.send_all(second)
+
+    await terminal.send_all(first)
+    assert (await send_request(till, REQUEST, EUR, on_unclear)).outcome is outcome
+    assert reports == [encode_message(REQUEST)]

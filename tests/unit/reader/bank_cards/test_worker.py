@@ -7,7 +7,7 @@ import trio.testing
 
 from mesh.core.currency import Currency
 from mesh.shell.net.network import Endpoint
-from reader.bank_cards.terminal import TerminalOutcome, TerminalResponse
+from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse
 from reader.bank_cards.worker import STILL_BUSY, CardTerminalWorker
 from reader.tap.commands import BankCardResult, Command
 from reader.tap.events import CardCharged, CardNotCharged, RequestCardPayment
@@ -20,7 +20,7 @@ class _Slow:
         self.amounts: list[int] = []
         self.done = trio.Event()
 
-    async def charge(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
+    async def charge(self, amount_minor: int, currency: Currency, *, is_refund: bool, on_unclear) -> TerminalResponse:
         self.amounts.append(amount_minor)
         await self.done.wait()
         return TerminalResponse(TerminalOutcome.PAID, b"1")

@@ -57,6 +57,28 @@ def test_late_terminal_approval_after_a_cash_payment_is_reported(world, bar):
 
 
 @scenario
+def test_late_result_is_reported_only_if_it_casts_doubt_on_the_entered_outcome(world, bar):
+    charged, not_charged = events.CardCharged(), events.CardNotCharged()
+    unclear, timeout = events.CardResultUnknown(has_responded=True), events.CardResultUnknown()
+    for entered, late, expected in [
+        (charged, not_charged, [TapNotice.CHECK_LAST_CARD]),
+        (not_charged, unclear, [TapNotice.CHECK_LAST_CARD]),
+        (charged, charged, []),
+        (charged, unclear, []),
+        (charged, timeout, []),
+        (not_charged, not_charged, []),
+        (not_charged, timeout, []),
+    ]:
+        order(bar, 650)
+        bar.happens(Pay(CARD))
+        bar.cancel()
+        bar.happens(entered)
+        sales = len(bar.sales)
+        assert notices(bar.terminal_said(late, bar.at_terminal[-1][1])) == expected
+        assert len(bar.sales) == sales
+
+
+@scenario
 def test_late_answer_is_not_taken_for_that_of_the_next_request(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))

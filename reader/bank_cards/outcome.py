@@ -1,0 +1,114 @@
+"""Classification of a card terminal's messages. The rules are the same for payments and refunds.
+
+PAID
+    Status 10 that echoes the amount, currency, action and till, has a card or authorisation number, and has no cause
+    of a decline.
+DECLINED
+    Status 01, unless its cause means "authorised" or it echoes a value other than the request's.
+UNKNOWN
+    Everything else, including a missing or unrecognised status and a truncated message.
+
+Status 11, and status 10 with neither number, are *interim*: some terminals send them before the card is presented. A
+later message then decides. Both numbers are optional, though, so such a 10 may also be a completed payment. Alone, an
+interim message is therefore UNKNOWN. So is any message that follows one that is not interim.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final, TypeAlias
+
+from mesh.core.currency import Currency
+from mesh.messages import _, join
+from reader.bank_cards.caisse_ap import PaymentStatus, Tag
+
+_Fields: TypeAlias = Mapping[str, str]
+
+_CARD_CHARS_MAX: Final = 19
+_CARD_DIGITS_KEPT: Final = 4
+"""Trailing digits of the card number to keep, however many the terminal sends."""
+_AUTHORISATION: Final = re.compile(r"[0-9A-Za-z]{1,10}")
+"""Shorter than any card number, so that a card number cannot leak through this field."""
+_FILLER: Final = " 0#*"
+"""A field that has only these characters has no value."""
+_ECHOED_TAGS: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
+"""Request fields that an approval must repeat, in addition to the amount."""
+_DECLINE_REASONS: Final = {
+    "04": _("the card was refused"),
+    "05": _("the terminal may not take this card"),
+    "06": _("it was given up at the terminal"),
+    "07": _("the terminal did not get to the end of it"),
+    "08": _("nobody held a card or typed a PIN in time"),
+    "09": _("the terminal did not understand this till"),
+    "11": _("staff gave it up at the terminal"),
+    "12": _("the terminal cannot do this"),
+    "13": _("the terminal does not take this currency"),
+}
+"""`AF` codes that mean no money moved."""
+_AUTHORISED: Final = frozenset({"01", "02", "03"})
+"""`AF` codes that mean authorised: by the bank, by telephone, or forced."""
+
+
+class TerminalOutcome(Enum):
+    PAID = "paid"
+    DECLINED = "declined"
+    """No money moved, so a retry is safe."""
+    UNKNOWN = "unknown"
+    """Staff must read the result off the terminal before this payment can proceed."""
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalResponse:
+    outcome: TerminalOutcome
+    reference: bytes = b""
+    """PAID only: masked card number, a space and the authorisation code, in ASCII. Either part may be empty."""
+    reason: str = ""
+    """Text for staff. For DECLINED it completes "The card was not charged: "; for UNKNOWN it ends in a question."""
+
+
+def declined(reason: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.DECLINED, reason=reason)
+
+
+def unknown(reason: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=join(": ", (reason, _("what does the terminal show?"))))
+
+
+def classify(request: _Fields, messages: Sequence[_Fields], currency: Currency) -> TerminalResponse:
+    """Return the outcome of a request, given all complete messages that the terminal has sent in response."""
+    # After the cancel button is pressed, a terminal reports amount 0 and may echo nothing else.
+    if any(_amount(message) not in {"", _amount(request)} for message in messages):
+        amount = currency.format(int(request[Tag.AMOUNT]))
+        return unknown(_("the card terminal answered for another amount than {amount}").format(amount=amount))
+    *earlier, last = messages
+    is_consistent = all(message.get(tag, request[tag]) == request[tag] for message in messages for tag in _ECHOED_TAGS)
+    if is_consistent and all(map(_is_interim, earlier)):
+        status, cause = last.get(Tag.STATUS), last.get(Tag.CAUSE, "")
+        if status == PaymentStatus.NOT_DONE and cause not in _AUTHORISED:
+            return declined(_DECLINE_REASONS.get(cause, _("the terminal did not say why")))
+        is_echoed = _amount(last) != "" and all(tag in last for tag in _ECHOED_TAGS)
+        if status == PaymentStatus.DONE and is_echoed and not _is_interim(last) and cause not in _DECLINE_REASONS:
+            return TerminalResponse(TerminalOutcome.PAID, _masked_reference(last))
+    return unknown(_("the answer of the card terminal is not clear"))
+
+
+def _is_interim(message: _Fields) -> bool:
+    has_number = any(message.get(tag, "").strip(_FILLER) for tag in (Tag.CARD, Tag.AUTHORISATION))
+    status = message.get(Tag.STATUS)
+    return status == PaymentStatus.UNDER_WAY or (status == PaymentStatus.DONE and not has_number)
+
+
+def _amount(message: _Fields) -> str:
+    """Return the amount without padding, which is empty if it is missing or zero."""
+    return message.get(Tag.AMOUNT, "").lstrip(" 0")
+
+
+def _masked_reference(response: _Fields) -> bytes:
+    """Build :attr:`TerminalResponse.reference`, masking the card number even if the terminal did not."""
+    card = re.sub(r"[^0-9]", "*", response.get(Tag.CARD, "").strip())[-_CARD_CHARS_MAX:]
+    masked = "*" * (len(card) - _CARD_DIGITS_KEPT) + card[-_CARD_DIGITS_KEPT:]
+    authorisation = response.get(Tag.AUTHORISATION, "").strip()
+    return f"{masked} {authorisation if _AUTHORISATION.fullmatch(authorisation) else ''}".encode("ascii")
