@@ -14,41 +14,35 @@ from urllib.parse import parse_qsl, urlsplit
 
 import trio
 
+from gateway.fiscal.acknowledgements import AcknowledgementPublisher
 from gateway.fiscal.agent import AgentContext, AgentProgress, SystemAgent
 from gateway.fiscal.client import ApiKey, ApiThrottle, FiscalClient, RequestFailure, TokenCache
-from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.lookup import fetch_records
 from gateway.fiscal.ordering import MoneyLog, order_sales
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale, open_outbox
-from gateway.fiscal.pending import TakeoverState
 from gateway.fiscal.phases import Live
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import Declared
 from gateway.fiscal.sales_source import LedgerSale, PendingSales
-from gateway.fiscal.service import AcknowledgementPublisher
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import first_record_key, group_into_chains
+from gateway.fiscal.takeover import History
+from gateway.fiscal_trial import settings as trial_settings
 from gateway.fiscal_trial import wire as trial_wire
 from gateway.fiscal_trial.initial_state import create_state, set_up_venue
 from gateway.fiscal_trial.journal import report
-from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
+from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.server import _json
-from gateway.fiscal_trial.settings import (
-    CompletionRule,
-    OldAnchor,
-    RemainingRule,
-    ReplayBase64,
-    ReplayHash,
-    ReplayRecordRule,
-    ResolvedIdRule,
-    SumsRule,
-)
+from gateway.fiscal_trial.vat import VAT_RATES
+from gateway.settlement.fiscal_marks import FiscalAckRegression
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import OrderLine, SaleBody, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.receipt_print import PrintBody
+from mesh.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
 from mesh.web.http import JSON, Request, Response
 from tests.factory import LogWriter, Venue
 from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
@@ -56,6 +50,28 @@ from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, PRICES, SOLD
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)
 HOUR_MS: Final = 3_600_000
+FISH: Final = ((LineKind.GOODS, 2, 1, 435, 1000),)
+"""An order that tests make the API reject, by the text "Fish"."""
+ORDERS: Final = (
+    sold(*BEERS, by={PaymentMethod.WRISTBAND: 1500}),
+    sold(*BEERS, by={PaymentMethod.VOUCHER: 1000, PaymentMethod.CASH: 500}),
+    sold(*BEERS, (LineKind.TIP, 0, 1, 100, None), by={PaymentMethod.CARD: 1600}),
+    sold(*BEERS, discount=1300),
+    sold(BEERS[0], (LineKind.CUP_BACK, 3, -1, 100, None)),
+)
+_UNDOCUMENTED: Final = {
+    "replay_hash": trial_settings.ReplayHash,
+    "replay_base64": trial_settings.ReplayBase64,
+    "replay_record": trial_settings.ReplayRecordRule,
+    "resolved_id": trial_settings.ResolvedIdRule,
+    "remaining": trial_settings.RemainingRule,
+    "old_anchor": trial_settings.OldAnchor,
+    "finishes": trial_settings.CompletionRule,
+    "sums": trial_settings.SumsRule,
+    "list_order": trial_settings.ListOrder,
+    "rejected_records": trial_settings.RejectedRecords,
+    "time_format": trial_settings.TimeFormat,
+}
 
 
 class Crash(Exception):
@@ -69,25 +85,29 @@ def refund_line(line: OrderLine) -> OrderLine:
 
 
 class Register:
-    """A `SalesSource` whose register randomly refunds and restarts, and whose entries arrive in chunks."""
+    """A `SalesSource` whose register randomly refunds, reprints and restarts, and whose entries arrive in chunks."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
         self.logs = [LogWriter(BAR)]
         self.sold: list[str] = []
         """Source keys of the expected transactions, in order."""
+        self.copied: list[str] = []
+        """The same for reprints."""
         self.last: SaleBody | None = None
         self.arrived: dict[bytes, int] = {}
         """Number of entries in the ledger, by log id."""
         self.news = True
 
-    def sells(self, now_ms: int) -> None:
+    def sells(self, now_ms: int, sale: SaleBody | None = None) -> None:
+        """Sign `sale`, or else a random sale or refund."""
         if self.rng.random() < 0.1:
             self.logs.append(LogWriter(BAR, number=len(self.logs), known=self.logs))
         log, number = self.logs[-1], len(self.sold) + 1
-        order = replace(sold(*BEERS).order, begun_ms=now_ms - self.rng.choice((5_000, 2 * HOUR_MS)))
-        sale = replace(sold(*BEERS), number=number, nonce=number.to_bytes(16, "big"), order=order)
-        if self.last is not None and self.rng.random() < 0.2:
+        may_refund, sale = sale is None, sale or self.rng.choice(ORDERS)
+        order = replace(sale.order, begun_ms=now_ms - self.rng.choice((5_000, 2 * HOUR_MS)))
+        sale = replace(sale, number=number, nonce=number.to_bytes(16, "big"), order=order)
+        if may_refund and self.last is not None and self.rng.random() < 0.2:
             lines = self.last.order.lines[self.rng.choice((0, 1)) :]
             refund = replace(self.last.order, lines=tuple(map(refund_line, lines)))
             paid = sum(line.gross_minor for line in refund.lines)
@@ -99,6 +119,11 @@ class Register:
         log.time_ms = now_ms + self.rng.choice((0,) * 8 + (-90_000, 90_000, -100 * HOUR_MS if self.sold else 0))
         log.append(Kind.SALE, sale.encode())
         self.sold.append(f"{log.log_id.hex()}/{log.head_seq}/1")
+
+    def reprints(self, number: int) -> None:
+        log = self.logs[-1]
+        log.append(Kind.PRINT, PrintBody(number.to_bytes(16, "big"), number, len(self.copied) + 1, 0).encode())
+        self.copied.append(f"{log.log_id.hex()}/{log.head_seq}/3")
 
     def arrives(self, *, whole: bool) -> None:
         """Deliver all entries, or a random part of one log, to the ledger."""
@@ -131,7 +156,7 @@ class Register:
         log = next(one for one in self.logs if one.log_id == sent.log_id)
         return decode_sale(decode_entry(log.entries[sent.seq]).body)
 
-    def prices(self, sale: LedgerSale) -> Any:
+    def prices(self, entry: Entry, sale: SaleBody) -> Any:
         return PRICES
 
     def _entries(self, log: LogWriter) -> list[Entry]:
@@ -153,18 +178,7 @@ class Api:
         state, group = create_state(bytes(32), self.now)
         self.state, self.key, self.systems = set_up_venue(state, group, 1, self.now)
         # Choose each undocumented behaviour at random, and configure the agent to match.
-        kinds = (
-            ReplayHash,
-            ReplayBase64,
-            ReplayRecordRule,
-            ResolvedIdRule,
-            RemainingRule,
-            OldAnchor,
-            CompletionRule,
-            SumsRule,
-        )
-        names = "replay_hash replay_base64 replay_record resolved_id remaining old_anchor finishes sums".split()
-        self.answers = {name: str(self.rng.choice(list(kind))) for name, kind in zip(names, kinds, strict=True)}
+        self.answers = {name: str(self.rng.choice(list(kind))) for name, kind in _UNDOCUMENTED.items()}
         settings = self.state.settings.with_value("tokens_per_minute", "1000000")
         for name, value in self.answers.items():
             settings = settings.with_value(name, value)
@@ -186,7 +200,7 @@ class Api:
             fate = "not sent"
         elif not self.is_calm:
             faults = ("not sent", "lost", "lost answer", "crash", "crash behind", "500", "429", "503", "login page")
-            fate = self.rng.choice(("answered",) * 20 + faults)
+            fate = self.rng.choice(("answered",) * 24 + faults + ("403", "suspended"))
         match self.loses or fate:
             case "not sent":
                 return RequestFailure("no network", may_have_arrived=False)
@@ -194,7 +208,7 @@ class Api:
                 return RequestFailure("it broke off", may_have_arrived=True)
             case "crash":
                 raise Crash
-            case "500" | "429" | "503":
+            case "403" | "500" | "429" | "503":
                 return self._response(trial_wire.error_response(int(fate), "as it likes", 2 if fate == "503" else None))
             case "login page":
                 return Response(200, "text/html", b"<html>Welcome to the hotel")
@@ -202,9 +216,17 @@ class Api:
                 pass
         parts = urlsplit(request.path)
         parsed = trial_wire.TrialRequest(
-            request.method, parts.path, request.headers, request.body, dict(parse_qsl(parts.query))
+            request.method,
+            parts.path,
+            request.headers,
+            request.body,
+            dict(parse_qsl(parts.query, keep_blank_values=True)),
         )
+        if fate == "suspended":
+            self.state = set_system_mode(self.state, "SUSPENDED")
         response, self.state = handle_request(self.state, parsed, TrialContext(self.now))
+        if fate == "suspended":
+            self.state = set_system_mode(self.state, "OPERATIVE")
         if fate == "crash behind":
             raise Crash
         return (
@@ -230,9 +252,12 @@ class Api:
 
     @property
     def transactions(self) -> list[str]:
-        """Source keys of the stored transactions, in chain order."""
+        return self.entries("TRANSACTION::")
+
+    def entries(self, record_type: str) -> list[str]:
+        """Return the source keys of the accepted records of a type, in chain order."""
         records = self.state.chains[self.systems[0]].records.values()
-        return [one.metadata["entry"] for one in records if one.content["type"] == "TRANSACTION"]
+        return [one.metadata["entry"] for one in records if one.type.startswith(record_type) and not one.rejection]
 
 
 class Agent:
@@ -240,7 +265,7 @@ class Agent:
 
     def __init__(self, api: Api, register: Register, directory: Path) -> None:
         self.api, self.register, self.directory = api, register, directory
-        codes = vat_codes(VAT_RATES, str(VAT_EXEMPTIONS[0]["code"]))
+        codes = vat_codes(VAT_RATES, "NOT_SUBJECT")
         self.declared: Declared = replace(DECLARED, register="B07", codes=codes, settings=api.settings)
         self.news: list[AgentProgress] = []
         self.marks: dict[int, FiscalMark] = {}
@@ -270,21 +295,29 @@ class Agent:
         self.client = FiscalClient(self.api, tokens, throttle)
         publisher = AcknowledgementPublisher(self, sent.values(), self.news.append)
         self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._context, publisher.on_progress)
+        publisher.publish(self.system.chain)
 
-    async def takes_over(self, directory: Path, *, with_marks: bool) -> None:
+    async def takes_over(self, directory: Path) -> None:
         """Resume on a new machine with an empty outbox."""
         self.directory = directory
         self.starts()
-        remote = await fetch_remote_records(self.client)
-        assert isinstance(remote, list), remote
-        chain = group_into_chains(remote).get(first_record_key(self.api.systems[0]), [])
-        self.system.take_over(
-            TakeoverState(chain, {one.entry: one for one in remote}, self.marks if with_marks else {})
-        )
+        records = await fetch_records(self.client, *self.api.systems)
+        assert isinstance(records, list), records
+        self.system.take_over(History(records))
+
+    async def finishes(self) -> None:
+        """Deliver all entries, and run without faults until the queue is empty."""
+        self.api.is_up = self.api.is_calm = True
+        self.register.arrives(whole=True)
+        for _ in range(20 * (len(self.register.sold) + 1)):
+            if not await self.works():
+                return
+        raise AssertionError((self.system.chain, self.news[-1]))
 
     def put(self, mark: FiscalMark) -> None:
         """As :class:`gateway.settlement.fiscal_marks.FiscalAckStore` does."""
-        assert mark.receipt >= (self.marks[mark.register].receipt if self.marks else 0)
+        if self.marks and mark.receipt < self.marks[mark.register].receipt:
+            raise FiscalAckRegression
         self.marks[mark.register] = decode_stored_mark(mark.encode())
 
     async def works(self) -> bool:

@@ -1,18 +1,68 @@
-"""Conversion between a submission chain and the fiscal acknowledgements that are replicated through the mesh.
+"""Publication of fiscal acknowledgements, which are replicated through the mesh.
 
-An acknowledgement tells a register which of its sales the API has, and is the checkpoint from which a replacement agent
-resumes. It is built only between sales, never between a sale's two records.
+An acknowledgement tells a register which of its sales have been processed. It is built only between sales, never
+between a sale's two records.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Final
 
+import trio
+
+from gateway.fiscal.agent import AgentProgress
 from gateway.fiscal.outbox import ProcessedSale
-from gateway.fiscal.phases import Buffer, Closing, Live, New, Online, Outage, Phase, RecordAccepted, Replaying, Stopped
-from gateway.fiscal.records import RecordSource, RecordStep
+from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, RecordAccepted, Replaying, Stopped
 from gateway.fiscal.state import Chain
+from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from mesh.core.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+
+INTERVAL_S: Final = 10.0
+"""Minimum interval between a register's acknowledgements while it has a backlog. Each costs a disk write."""
+
+
+class AcknowledgementPublisher:
+    """Stores an acknowledgement for each progress notification that calls for one, then forwards the notification."""
+
+    def __init__(
+        self, acks: FiscalAckStore, sent: Iterable[ProcessedSale], on_progress: Callable[[AgentProgress], None]
+    ) -> None:
+        self._acks, self._on_progress = acks, on_progress
+        self._last_sales: dict[str, ProcessedSale] = {}
+        self._records: dict[str, RecordAccepted] = {}
+        self._next_publish_at: dict[str, float] = {}
+        for sale in sent:
+            self._note(sale.system, sale)
+
+    def on_progress(self, progress: AgentProgress) -> None:
+        chain, system = progress.chain, progress.chain.system
+        if progress.sale is not None:
+            self._note(system, progress.sale)
+        if progress.record is not None:
+            self._records[system] = progress.record
+        is_due = not progress.waiting or trio.current_time() >= self._next_publish_at.get(system, 0.0)
+        if isinstance(chain.phase, Stopped) or (is_due and (progress.record or progress.sale)):
+            self.publish(chain)
+        self._on_progress(progress)
+
+    def publish(self, chain: Chain) -> None:
+        """Acknowledge the system's processed sales, unless one is partly submitted."""
+        record, sale = self._records.get(chain.system), self._last_sales.get(chain.system)
+        if isinstance(chain.phase, Live):
+            record = RecordAccepted(chain.phase.last.record_id, chain.phase.last.signature)
+        if chain.intention is None and sale is not None and record is not None:
+            self._next_publish_at[chain.system] = trio.current_time() + INTERVAL_S
+            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
+                self._acks.put(build_acknowledgement(chain, sale, record, SYSTEM_RUNTIME.unix_ms()))
+
+    def _note(self, system: str, sale: ProcessedSale) -> None:
+        """Remember the newest sale. A copy or a resubmitted sale has an older receipt number."""
+        last = self._last_sales.get(system)
+        if not sale.copy and (last is None or last.serial != sale.serial or last.receipt <= sale.receipt):
+            self._last_sales[system] = sale
 
 
 def build_acknowledgement(chain: Chain, sale: ProcessedSale, record: RecordAccepted, now_ms: int) -> FiscalMark:
@@ -54,21 +104,3 @@ def build_reset_acknowledgement(last: ProcessedSale, system: str, now_ms: int) -
     """Announce a register's new `system`. Sales up to `last` will no longer be submitted."""
     position = (last.serial, last.receipt, system, last.log_id, last.seq)
     return FiscalMark(*position, record_id="", signature="", state=FiscalState.LIVE, acknowledged_ms=now_ms)
-
-
-def restore_chain(acknowledgement: FiscalMark, remaining: int | None) -> Chain:
-    """Rebuild the chain at a checkpoint. `remaining` counts the records left in its replay, if one was running."""
-    chain = Chain(acknowledgement.system)
-    if not acknowledgement.record_id:
-        return chain
-    phase: Phase = Live(Online(acknowledgement.record_id, acknowledgement.signature))
-    if acknowledgement.outage is not None:
-        outage = acknowledgement.outage
-        anchor = Online(outage.anchor_id, outage.anchor_signature)
-        phase = Outage(Buffer(anchor, outage.seed, outage.index, outage.since_ms, remaining if outage.index else None))
-    return replace(
-        chain,
-        phase=phase,
-        last=RecordSource(acknowledgement.log_id, acknowledgement.seq, RecordStep.TRANSACTION),
-        last_ms=acknowledgement.recorded_ms,
-    )

@@ -1,32 +1,41 @@
 """I/O driver for the state machine in `chain.py`: submits one register's sales, one record at a time.
 
 Each request is stored in the outbox before it is sent, and its response afterwards. A request interrupted in between is
-retried with the same idempotency key and body. Once that key may have expired, the record is looked up instead.
+retried with the same idempotency key and body. Once that key may have expired, and before a rejection is taken as
+final, the agent checks what the API has recorded.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from gateway.fiscal import phases
-from gateway.fiscal.chain import step
+from gateway.fiscal.chain import is_too_old, step
 from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
-from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.lookup import fetch_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
-from gateway.fiscal.pending import SalesQueue, SalesSource, TakeoverState
-from gateway.fiscal.protocol import PollRecord, RetryRequest, classify_response, source_key
-from gateway.fiscal.receipt import NoVatCode
-from gateway.fiscal.records import Declared, NoPriceList, RecordStep
+from gateway.fiscal.pending import SalesQueue, SalesSource
+from gateway.fiscal.protocol import RetryRequest, classify_response, is_processing
+from gateway.fiscal.records import Declared, NoPriceList
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
+from gateway.fiscal.takeover import History, LedgerIncomplete
 
 IDLE_S: Final = 1.0
 """Polling interval for new sales."""
 RETRY_S_MAX: Final = 60.0
-SIGNATURE_POLLS_MAX: Final = 30
-"""Polls, one per second, for a record that the API has not signed yet. After that the request is retried."""
+POLLS_MAX: Final = 30
+"""Polls, one per second, for a record that the API is still processing."""
+_REFUSED: Final = (
+    "Only this register's sales are blocked, and the agent keeps trying. Restart it after changing a setting; if the "
+    "sales are too old, run 'tapmesh fiscal reset'"
+)
+_TOO_OLD: Final = (
+    "Its oldest unsent sale is a day old. Run 'tapmesh fiscal reset' with the register's name to give it a new system "
+    "and list the unsent sales for the accountant"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +63,7 @@ class AgentProgress:
     record: phases.RecordAccepted | None = None
     """The record that the API has just accepted."""
     sale: ProcessedSale | None = None
-    """The sale that `record` completes."""
+    """The sale or copy that `record` completes, or whose rejection it documents."""
     error: str = ""
     """A message for the operator if submission is blocked."""
 
@@ -75,12 +84,10 @@ class SystemAgent:
         self._queue = SalesQueue(config, system.id, context.ledger, context.sent)
         self._failures = 0
         self._last_error = ""
-        # After a restart the outcome of the last request is unknown. A restart is also how the operator signals that
-        # the cause of a rejection has been corrected.
         if self.chain.sending is not None:
             self._step(phases.ResponseLost())
-        if isinstance(self.chain.phase, phases.Stopped) and self.chain.phase.reason is phases.StopReason.REFUSED:
-            self._step(phases.RejectionCorrected())
+        if self._stop_reason is phases.StopReason.TOO_OLD:
+            self._step(phases.RejectionCorrected())  # One more try costs nothing.
 
     @property
     def waiting(self) -> int:
@@ -93,20 +100,38 @@ class SystemAgent:
             self._context.outbox.flush()
         return pause_s
 
+    def take_over(self, history: History) -> None:
+        """Adopt and persist the progress that the API has recorded. See :meth:`SalesQueue.take_over`."""
+        self.chain, processed = self._queue.take_over(history, self._context.now_ms())
+        self._context.outbox.save_chain(self.chain, processed)
+        last = max((sale for sale in processed if not sale.copy), key=lambda sale: sale.receipt, default=None)
+        self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), sale=last))
+
+    @property
+    def _stop_reason(self) -> phases.StopReason | None:
+        return self.chain.phase.reason if isinstance(self.chain.phase, phases.Stopped) else None
+
     async def _advance(self) -> float:
-        if isinstance(self.chain.phase, phases.Stopped):
-            return await self._handle_stopped(self.chain.phase)
+        if self._stop_reason is phases.StopReason.TOO_OLD:
+            return RETRY_S_MAX
         # Signing in also synchronises with the API's clock. The API rejects records that are dated in its future.
         if (failure := await self._client.sign_in()) is not None:
             return self._back_off(failure.message)
+        if self._stop_reason is phases.StopReason.UNKNOWN:
+            if (pause_s := await self._catch_up()) is not None:
+                return pause_s
+            self._step(phases.RecordNotFound())
+        elif self._stop_reason is phases.StopReason.REFUSED:
+            self._step(phases.RejectionCorrected())
         if isinstance(self.chain.phase, phases.Outage):
             self._step(phases.ApiReachable())
         before = self.chain
         try:
-            self._step(self._queue.due(self.chain, self._context.now_ms()))
-        except (NoPriceList, NoVatCode) as error:
+            due = self._queue.due(self.chain, self._context.now_ms())
+        except NoPriceList as error:
             self._report_error(str(error))
             return IDLE_S
+        self._step(due)
         if self.chain.request is None:
             if self.chain != before:
                 self._context.outbox.save_chain(self.chain)
@@ -114,92 +139,115 @@ class SystemAgent:
                 return 0.0
             return IDLE_S
         self._context.outbox.save_request(self.chain, self._context.now_ms())
-        return await self._send()
+        return await self._send(due)
 
-    async def _send(self) -> float:
+    async def _send(self, due: phases.Due) -> float:
         request = self.chain.request
         assert request is not None
         response = await self._client.request("POST", "/records", request.body, request.headers)
         if isinstance(response, RequestFailure):
-            self._apply_response(phases.ResponseLost() if response.may_have_arrived else phases.NotSent(), None)
+            self._record_outcome(None, phases.ResponseLost() if response.may_have_arrived else phases.NotSent())
             return self._back_off(response.message)
-        event = await self._await_signature(response)
-        if isinstance(event, RetryRequest):
-            return self._back_off(response.message)
-        self._apply_response(event, response)
+        event, response = await self._await_outcome(response)
         match event:
             case phases.RecordAccepted():
-                self._failures = 0
+                self._on_accepted(event, response)
                 return 0.0
             case phases.RecordRejected():
-                return IDLE_S
-            case _:
-                return self._back_off(response.message)
+                return await self._on_rejected(event, response, due)
+            case phases.ResponseLost():
+                self._record_outcome(response, event)
+            case RetryRequest():
+                pass
+        return self._back_off(response.message)
 
-    async def _await_signature(
+    async def _await_outcome(
         self, response: Answer
-    ) -> phases.RecordAccepted | phases.RecordRejected | phases.ResponseLost | RetryRequest:
-        sending = self.chain.sending
-        is_replay = sending is not None and sending.mode is SendMode.REPLAYED
+    ) -> tuple[phases.RecordAccepted | phases.RecordRejected | phases.ResponseLost | RetryRequest, Answer]:
+        """Poll a record until the API has processed it. Return the outcome and the response that states it."""
+        is_replay = self.chain.sending is not None and self.chain.sending.mode is SendMode.REPLAYED
         resolved = self._config.settings.resolved_id if is_replay else ResolvedId.ID
-        event = classify_response(response.status, response.body, resolved)
-        for _ in range(SIGNATURE_POLLS_MAX):
-            if not isinstance(event, PollRecord):
+        event, latest = classify_response(response.status, response.body, resolved), response
+        for polls in range(POLLS_MAX):
+            if not is_processing(latest.content):
                 break
-            await self._context.sleep(1.0)
-            polled = await self._client.get(f"/records/{event.record_id}")
+            await self._context.sleep(min(polls, 1))
+            polled = await self._client.get(f"/records/{latest.content.get('id')}")
             if isinstance(polled, RequestFailure) or not polled.is_success:
-                return phases.ResponseLost()
-            event = classify_response(polled.status, polled.body, resolved)
-        return phases.ResponseLost() if isinstance(event, PollRecord) else event
+                return phases.ResponseLost(), response
+            latest, outcome = polled, classify_response(polled.status, polled.body, resolved)
+            if isinstance(outcome, phases.RecordRejected) or not isinstance(event, phases.RecordAccepted):
+                event, response = outcome, polled
+        return event, response
 
-    def _apply_response(self, event: phases.Event, response: Answer | None) -> None:
-        before = self.chain
-        self._step(event)
-        sale = None
-        sending = before.sending
-        if (
-            isinstance(event, phases.RecordAccepted)
-            and sending is not None
-            and sending.source.step is RecordStep.TRANSACTION
-        ):
-            sale = self._queue.complete_first(event.resolved_id or event.record_id, self._context.now_ms())
-        self._context.outbox.queue_response(before, self.chain, response, self._context.now_ms(), sale)
-        if not isinstance(event, phases.RecordAccepted) or not self._queue:
-            self._context.outbox.flush()  # Persist before reporting an error or an empty queue.
-        if isinstance(event, phases.RecordRejected) and response is not None:
-            self._report_error(f"the API refuses a record, {response.message}. {_REFUSED}")
-        elif isinstance(event, phases.RecordAccepted):
-            self._last_error = ""
-            self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), event, sale))
-
-    async def _handle_stopped(self, phase: phases.Stopped) -> float:
-        if phase.reason is not phases.StopReason.UNKNOWN or self.chain.sending is None:
-            self._report_error(
-                _TOO_OLD
-                if phase.reason is phases.StopReason.TOO_OLD
-                else f"the API refused a record: {phase.message}. {_REFUSED}"
+    def _on_accepted(self, accepted: phases.RecordAccepted, response: Answer) -> None:
+        before, now_ms, sale = self.chain, self._context.now_ms(), None
+        assert before.sending is not None
+        self._step(accepted)
+        if before.sending.source.step.is_final:
+            reason = "" if before.rejection is None else before.rejection.reason
+            sale = self._queue.complete_first(
+                "" if reason else accepted.resolved_id or accepted.record_id, now_ms, reason
             )
-            return RETRY_S_MAX
-        records = await fetch_remote_records(self._client)
+        self._context.outbox.queue_response(before, self.chain, response, now_ms, sale)
+        if not self._queue or before.rejection is not None:
+            self._context.outbox.flush()  # Persist before reporting an empty queue or a rejection.
+        self._failures, self._last_error = 0, ""
+        self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), accepted, sale))
+
+    async def _on_rejected(self, rejected: phases.RecordRejected, response: Answer, due: phases.Due) -> float:
+        assert self.chain.sending is not None
+        is_in_doubt = self.chain.sending.is_in_doubt
+        # An earlier attempt, or another agent, may have delivered the record.
+        if (is_in_doubt or rejected.stop is None) and (pause_s := await self._catch_up()) is not None:
+            return pause_s
+        # A stored request may be outdated, and 422 may mean that a lost agent has used the key.
+        if is_in_doubt or (response.status == 422 and not self.chain.attempt):
+            self._record_outcome(response, phases.RecordNotFound())
+            return 0.0
+        if response.status == 405 and (mode := await self._suspended_mode()):
+            self._record_outcome(response, phases.RecordNotFound(), phases.NotSent())
+            return self._back_off(f"its system at the API is {mode}")
+        stop = rejected.stop or (phases.StopReason.TOO_OLD if is_too_old(self.chain, due) else None)
+        message = f"{rejected.message} (trace {response.trace or 'none'})"
+        self._record_outcome(response, replace(rejected, message=message, stop=stop))
+        if not isinstance(self.chain.phase, phases.Stopped):
+            return 0.0
+        advice = _TOO_OLD if stop is phases.StopReason.TOO_OLD else _REFUSED
+        return self._back_off(f"the API refuses a record, {self.chain.phase.message}", advice)
+
+    async def _catch_up(self) -> float | None:
+        """Adopt records that the API has beyond the chain. Return the pause, or None if there are none."""
+        records = await fetch_records(self._client, self.chain.system)
         if isinstance(records, RequestFailure):
             return self._back_off(records.message)
-        sent = self.chain.sending
-        number = (
-            "" if sent.source.step is not RecordStep.TRANSACTION else self._queue.current_document_number(self.chain)
-        )
-        matches = [
-            record
-            for record in records
-            if record.entry == source_key(sent.source) or (number and record.number == number)
-        ]
-        self._apply_response(matches[0].acceptance if matches else phases.RecordNotFound(), None)
+        if not self._queue.is_behind(self.chain, records):
+            return None
+        try:
+            self.take_over(History(records))
+        except LedgerIncomplete as error:
+            return self._back_off(str(error))
         return 0.0
 
-    def _back_off(self, message: str) -> float:
-        """Report a transient failure and return the retry delay (exponential backoff with jitter)."""
+    async def _suspended_mode(self) -> str:
+        """Return the mode of a system that is out of service for now, or an empty string."""
+        response = await self._client.get(f"/systems/{self.chain.system}")
+        content = response.content if isinstance(response, Answer) else {}
+        mode = content.get("mode") if content.get("state") == "COMMISSIONED" else None
+        return mode if isinstance(mode, str) and mode != "OPERATIVE" else ""
+
+    def _record_outcome(self, response: Answer | None, *events: phases.Event) -> None:
+        """Apply and persist the outcome of a request that was not accepted."""
+        before = self.chain
+        for event in events:
+            self._step(event)
+        self._context.outbox.queue_response(before, self.chain, response, self._context.now_ms(), None)
+        self._context.outbox.flush()
+
+    def _back_off(self, message: str, advice: str = "All sales are stored and will be sent later") -> float:
+        """Report a failure and return the retry delay (exponential backoff with jitter)."""
         self._failures += 1
-        self._report_error(f"{message}. All sales are stored and will be sent later")
+        self._report_error(f"{message}. {advice}")
         return min(RETRY_S_MAX, 2.0 ** min(self._failures - 1, 16)) * self._context.jitter(0.5, 1.0)
 
     def _report_error(self, error: str) -> None:
@@ -210,19 +258,3 @@ class SystemAgent:
 
     def _step(self, event: phases.Event) -> None:
         self.chain = step(self.chain, event, self._config)
-
-    def take_over(self, takeover: TakeoverState) -> None:
-        """Adopt and persist another agent's progress. See :meth:`SalesQueue.take_over`."""
-        chain, processed = self._queue.take_over(self.chain, takeover, self._context.now_ms())
-        self.chain = chain
-        self._context.outbox.save_sales(processed)
-        self._context.outbox.save_chain(chain)
-
-
-_REFUSED: Final = (
-    "Only this register's sales are blocked. Correct the cause ('tapmesh fiscal --help'), then restart the agent"
-)
-_TOO_OLD: Final = (
-    "its oldest unsent sale is a day old, so the API no longer accepts it. Run 'tapmesh fiscal reset' with the "
-    "register's name to give it a new system and list the unsent sales for the accountant"
-)

@@ -9,9 +9,11 @@ Sales are sent *online* as they happen, or *replayed* as a hash chain after an o
 4. A transaction whose intention was sent online is sent online too, however late, because references by index are valid
    only within one replay.
 5. A replay has the length announced with its first record, and ends with an online EVENT. Sales that arrive meanwhile
-   form the next replay: the API's documentation does not say whether a replay may grow.
+   form the next replay: the API's documentation does not say whether a replay may grow. If an agent that took over
+   has fewer records than were announced, events fill the remaining places.
 6. Record times never decrease and are never in the future. The register's own time is sent as a property.
-7. A rejection, or a sale left unsent for a day, stops this system only.
+7. An EVENT takes the place of a rejected record, which keeps a replay's length and explains the gap in the journal.
+   If the API rejects that too, the record was not at fault: this system stops, and its sale stays queued.
 
 For crash safety, persist the chain before sending its request and again after the response::
 
@@ -31,7 +33,7 @@ from typing import Final
 
 from gateway.fiscal import phases, request_builder
 from gateway.fiscal.records import Declared, FiscalRecord, RecordStep
-from gateway.fiscal.state import Chain, Intention, InvalidChainEvent, SendMode
+from gateway.fiscal.state import Chain, Intention, InvalidChainEvent, Rejection, SendMode
 
 HOUR_MS: Final = 3_600_000
 SALE_AGE_MS_MAX: Final = 24 * HOUR_MS
@@ -66,11 +68,11 @@ def _dispatch(chain: Chain, event: phases.Event, config: Declared) -> Chain:
             in_doubt = chain.sending if chain.sending is not None and chain.sending.is_in_doubt else None
             return replace(chain, phase=_offline_phase(chain.phase), sending=in_doubt)
         case phases.RecordNotFound():
-            return replace(chain, phase=_resumed_phase(chain, phases.StopReason.UNKNOWN), sending=None)
-        case phases.RecordRejected(message=message):
-            return replace(chain, phase=phases.Stopped(phases.StopReason.REFUSED, chain.phase, message), sending=None)
+            return _abandon_request(replace(chain, phase=_active_phase(chain.phase)))
+        case phases.RecordRejected():
+            return _on_rejected(chain, event)
         case phases.RejectionCorrected():
-            return replace(chain, phase=_resumed_phase(chain, phases.StopReason.REFUSED), attempt=chain.attempt + 1)
+            return replace(chain, phase=_active_phase(chain.phase), attempt=chain.attempt + 1)
 
 
 def _offline_phase(phase: phases.Phase) -> phases.Phase:
@@ -83,21 +85,38 @@ def _offline_phase(phase: phases.Phase) -> phases.Phase:
             return phase
 
 
-def _resumed_phase(chain: Chain, reason: phases.StopReason) -> phases.Phase:
-    """Return the phase in which a system that stopped for `reason` resumes."""
-    if not isinstance(chain.phase, phases.Stopped) or chain.phase.reason is not reason:
-        raise InvalidChainEvent(f"this system was not stopped with the reason {reason.value!r}")
-    return chain.phase.previous
+def _active_phase(phase: phases.Phase) -> phases.Phase:
+    return phase.previous if isinstance(phase, phases.Stopped) else phase
+
+
+def _abandon_request(chain: Chain) -> Chain:
+    """Drop the request in flight. Its time selects the next key, which no other agent can have used."""
+    if chain.sending is None:
+        raise InvalidChainEvent("no request is in flight")
+    return replace(chain, sending=None, attempt=max(chain.attempt + 1, chain.sending.since_ms))
+
+
+def _on_rejected(chain: Chain, rejected: phases.RecordRejected) -> Chain:
+    sent, chain = chain.sending, _abandon_request(chain)
+    assert sent is not None
+    message = rejected.message
+    if sent.source.step is not RecordStep.EVENT and rejected.stop is None:
+        if chain.rejection is None:
+            return replace(chain, rejection=Rejection(sent.source, message))
+        message = f"{chain.rejection.reason}, and then the event in its place: {message}"
+    # The record itself is tried again, unless an event has already replaced its intention.
+    rejection = chain.rejection if chain.intention is not None and not chain.intention.record_id else None
+    stopped = phases.Stopped(rejected.stop or phases.StopReason.REFUSED, chain.phase, message)
+    return replace(chain, phase=stopped, rejection=rejection)
 
 
 def _on_due(chain: Chain, due: phases.Due, config: Declared) -> Chain:
     first, phase = due.first, chain.phase
-    if first is not None and _is_too_old(chain, due, first):
-        already_stopped = isinstance(phase, phases.Stopped) and phase.reason is phases.StopReason.TOO_OLD
-        return chain if already_stopped else replace(chain, phase=phases.Stopped(phases.StopReason.TOO_OLD, phase))
     if chain.sending is not None and not isinstance(phase, phases.Outage | phases.Stopped):
         can_retry = due.now_ms - chain.sending.since_ms < RETRY_WINDOW_MS
         return chain if can_retry else replace(chain, phase=phases.Stopped(phases.StopReason.UNKNOWN, phase))
+    if first is not None and first.problem and chain.rejection is None:
+        chain = replace(chain, rejection=Rejection(first.source, first.problem))
     match phase:
         case phases.New() | phases.Closing():
             return request_builder.prepare_event(chain, due, config)
@@ -112,20 +131,23 @@ def _on_due(chain: Chain, due: phases.Due, config: Declared) -> Chain:
             return chain
 
 
-def _is_too_old(chain: Chain, due: phases.Due, first: FiscalRecord) -> bool:
-    """True if the record has expired by both clocks, so that one wrong clock cannot end a system."""
-    register_age_ms = due.register_ms - first.time_ms
-    return min(register_age_ms, due.now_ms - request_builder.clamp_time(chain, due, first.time_ms)) >= SALE_AGE_MS_MAX
+def is_too_old(chain: Chain, due: phases.Due) -> bool:
+    """True if the next record has expired by both clocks, so that one wrong clock cannot end a system."""
+    if due.first is None:
+        return False
+    api_age_ms = due.now_ms - request_builder.clamp_time(chain, due, due.first.time_ms)
+    return min(due.register_ms - due.first.time_ms, api_age_ms) >= SALE_AGE_MS_MAX
 
 
 def _continue_replay(
     chain: Chain, buffer: phases.Buffer, due: phases.Due, first: FiscalRecord | None, config: Declared
 ) -> Chain:
-    if buffer.remaining == 0 or (first is None and buffer.remaining is None and buffer.index):
+    if buffer.remaining == 0:
         return request_builder.prepare_event(replace(chain, phase=phases.Closing(buffer)), due, config)
-    if first is None or (buffer.remaining is not None and due.behind + 1 < buffer.remaining):
-        # If nothing was replayed, only a response was lost: go live. Otherwise wait for the announced records.
-        return chain if buffer.index else replace(chain, phase=phases.Live(buffer.anchor))
+    if first is None and buffer.index:
+        return request_builder.prepare_replay(chain, buffer, due, request_builder.padding(chain, config), config)
+    if first is None:
+        return replace(chain, phase=phases.Live(buffer.anchor))  # Only a response was lost.
     if chain.intention is not None and chain.intention.index is None:
         return request_builder.prepare_online(chain, due, first, config)
     return request_builder.prepare_replay(chain, buffer, due, first, config)
@@ -135,8 +157,8 @@ def _on_accepted(chain: Chain, accepted: phases.RecordAccepted) -> Chain:
     sent = chain.sending
     if sent is None:
         raise InvalidChainEvent("received a response with no request in flight")
-    phase = _resumed_phase(chain, phases.StopReason.UNKNOWN) if isinstance(chain.phase, phases.Stopped) else chain.phase
-    online, intention = phases.Online(accepted.record_id, accepted.signature), chain.intention
+    phase, intention, rejection = chain.phase, chain.intention, chain.rejection
+    online = phases.Online(accepted.record_id, accepted.signature)
     index: int | None = None
     match sent.mode, phase:
         case SendMode.REPLAYED, phases.Replaying(buffer=buffer):
@@ -150,11 +172,11 @@ def _on_accepted(chain: Chain, accepted: phases.RecordAccepted) -> Chain:
             phase = phases.Live(online)
     match sent.source.step:
         case RecordStep.INTENTION:
-            intention = Intention(accepted.resolved_id or accepted.record_id, index)
-        case RecordStep.TRANSACTION:
-            intention = None
+            intention = Intention("" if rejection else accepted.resolved_id or accepted.record_id, index)
+        case RecordStep.TRANSACTION | RecordStep.COPY:
+            intention = rejection = None
         case RecordStep.EVENT:
             # The replay has ended, so an open intention must now be referenced by its server-assigned id.
             intention = None if intention is None else replace(intention, index=None)
     last = chain.last if sent.source.step is RecordStep.EVENT else sent.source
-    return replace(chain, phase=phase, sending=None, intention=intention, last=last, last_ms=sent.at_ms, attempt=0)
+    return Chain(chain.system, phase, None, intention, last, sent.at_ms, length=chain.length + 1, rejection=rejection)

@@ -23,7 +23,7 @@ from gateway.fiscal.probe import run_probes as ask_all
 from gateway.fiscal.probe_requests import ProbeSession
 from gateway.fiscal.reset import reset_register, unsent_rows
 from gateway.fiscal.setup import Setup, key_path
-from gateway.fiscal.status import register_statuses
+from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot, parse_venue_root
@@ -130,6 +130,12 @@ async def _set_up(
     help="Resume from another machine's agent. Make sure it has stopped: two agents would break the record chains.",
 )
 @click.option(
+    "--retry-rejected",
+    "retries_rejected",
+    is_flag=True,
+    help="Submit the rejected sales again, after correcting the cause. Not if the accountant has declared them.",
+)
+@click.option(
     "--patience",
     "patience_s",
     type=click.FloatRange(0.1, 600),
@@ -138,27 +144,10 @@ async def _set_up(
     help="Response timeout in seconds, after which the request is retried.",
 )
 @_JSON
-def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) -> None:
+def run(directory: Path, patience_s: float, *, takes_over: bool, retries_rejected: bool, as_json: bool) -> None:
     """Submit sales until stopped (Ctrl-C). Sales delayed by an outage are sent when it ends."""
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
-
-    def on_progress(progress: AgentProgress) -> None:
-        if progress.error:
-            output.emit(
-                "trouble", f"{progress.register}: {progress.error}", register=progress.register, text=progress.error
-            )
-        elif progress.sale is not None:
-            text = (
-                None
-                if progress.waiting
-                else f"{progress.register}: all sales are declared, up to receipt {progress.sale.receipt}"
-            )
-            output.emit(
-                "declared", text, register=progress.register, receipt=progress.sale.receipt, waiting=progress.waiting
-            )
-        else:
-            output.emit("phase", None, register=progress.register, phase=type(progress.chain.phase).__name__)
 
     def warn(text: str) -> None:
         output.emit("note", text, text=text)
@@ -166,14 +155,33 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
     async def main() -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
-                start = partial(service.run_agent, takes_over=takes_over, timeout_s=patience_s)
-                systems: int = await nursery.start(start, directory, on_progress, warn)
+                start = partial(
+                    service.run_agent, takes_over=takes_over, retries_rejected=retries_rejected, timeout_s=patience_s
+                )
+                systems: int = await nursery.start(start, directory, partial(_show_progress, output, set()), warn)
                 output.emit("ready", f"READY: sending the sales of {systems} registers", systems=systems)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
     with exit_on_error():
         trio.run(main)
+
+
+def _show_progress(output: Output, with_rejections: set[str], progress: AgentProgress) -> None:
+    register, sale, error = progress.register, progress.sale, progress.error
+    if sale is not None and sale.rejection:
+        with_rejections.add(register)
+        rejected = RejectedReceipt(sale.receipt, sale.copy, sale.rejection)
+        error = f"{rejected.line}. It is kept and later sales continue: see 'tapmesh fiscal run --help' to retry it"
+    if error:
+        output.emit("trouble", f"{register}: {error}", register=register, text=error)
+    elif sale is not None and sale.record:
+        which = "all other sales" if register in with_rejections else "all sales"
+        last = f"and copy {sale.copy} of" if sale.copy else "up to"
+        text = None if progress.waiting else f"{register}: {which} are declared, {last} receipt {sale.receipt}"
+        output.emit("declared", text, register=register, receipt=sale.receipt, copy=sale.copy, waiting=progress.waiting)
+    else:
+        output.emit("phase", None, register=register, phase=type(progress.chain.phase).__name__)
 
 
 @fiscal.command()

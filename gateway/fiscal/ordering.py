@@ -1,4 +1,4 @@
-"""Causal ordering of one register's sales across its logs.
+"""Causal ordering of one register's sales and receipt copies across its logs.
 
 A register opens a new log at each start, whose genesis entry lists the heads of its earlier logs. A topological sort
 therefore gives the same order however the logs arrived, and reveals missing entries. A gap blocks all later sales,
@@ -15,12 +15,38 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from graphlib import TopologicalSorter
+from typing import TypeAlias
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import LOG_ID_BYTES, Entry, entry_id
 from mesh.core.kinds import Kind
-from mesh.entries.sale import SaleBody, decode_sale
+from mesh.entries.receipt_print import decode_print
+from mesh.entries.sale import NONCE_BYTES, SaleBody, decode_sale
 from mesh.errors import PeerError
+
+
+@dataclass(frozen=True, slots=True)
+class ReceiptCopy:
+    """A reprint of receipt `number`, whose sale has the nonce `about`. It is queued like a sale."""
+
+    nonce: bytes
+    number: int
+    about: bytes
+    copy: int
+    cashier: int
+
+
+def decode_document(entry: Entry) -> SaleBody | ReceiptCopy | None:
+    """Return the sale or copy that `entry` records, or None if it has nothing to declare."""
+    with suppress(PeerError):
+        if entry.kind == Kind.SALE:
+            return decode_sale(entry.body)
+        if entry.kind == Kind.PRINT and (printed := decode_print(entry.body)).copy:
+            return ReceiptCopy(entry.id[:NONCE_BYTES], printed.receipt, printed.sale, printed.copy, printed.cashier)
+    return None
+
+
+_Document: TypeAlias = tuple[Entry, SaleBody | ReceiptCopy]
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +67,7 @@ class MoneyLog:
 class OrderedSales:
     """The sales that are ready for submission."""
 
-    sales: tuple[tuple[Entry, SaleBody], ...]
+    sales: tuple[_Document, ...]
     missing: frozenset[bytes]
     """Ids of absent or incomplete logs that block further sales."""
 
@@ -57,7 +83,7 @@ def order_sales(logs: Iterable[MoneyLog], abandoned: Collection[bytes] = (), las
     """
     logs_by_id = {log.log_id: log for log in logs}
     contiguous_seq: dict[bytes, int] = {}
-    sales: list[tuple[Entry, SaleBody]] = []
+    sales: list[_Document] = []
     seen = set[bytes]()
     for log in _sort_logs(logs_by_id):
         missing = {head.log_id for head in log.genesis.known_heads if contiguous_seq.get(head.log_id, -1) < head.seq}
@@ -65,13 +91,15 @@ def order_sales(logs: Iterable[MoneyLog], abandoned: Collection[bytes] = (), las
         log_sales, last_seq = _contiguous_sales(log, is_abandoned=log.log_id in abandoned)
         contiguous_seq[log.log_id] = last_seq
         fresh = [(entry, sale) for entry, sale in log_sales if sale.nonce not in seen]
-        if fresh and fresh[0][1].number <= last_receipt + 1:
+        numbers = [sale.number for _, sale in fresh if isinstance(sale, SaleBody)]
+        preceding = numbers[0] - 1 if numbers else max((copy.number for _, copy in fresh), default=last_receipt + 1)
+        if preceding <= last_receipt:
             missing -= unknown
         missing -= set(abandoned)
         if missing and fresh:
             return OrderedSales(tuple(sales), frozenset(missing))
         sales += fresh
-        last_receipt = max(last_receipt, *(sale.number for _, sale in fresh)) if fresh else last_receipt
+        last_receipt = max([last_receipt, *numbers])
         seen.update(sale.nonce for _, sale in fresh)
     with_gaps = {log_id for log_id, log in logs_by_id.items() if _last_seq(log) > contiguous_seq[log_id]}
     return OrderedSales(tuple(sales), frozenset(with_gaps.difference(abandoned)))
@@ -92,7 +120,7 @@ def _last_seq(log: MoneyLog) -> int:
     return max((entry.seq for entry in log.entries), default=log.declared_seq)
 
 
-def _contiguous_sales(log: MoneyLog, *, is_abandoned: bool) -> tuple[list[tuple[Entry, SaleBody]], int]:
+def _contiguous_sales(log: MoneyLog, *, is_abandoned: bool) -> tuple[list[_Document], int]:
     """Return the sales before the log's first gap, and the last sequence number before it."""
     by_seq: defaultdict[int, list[Entry]] = defaultdict(list)
     for entry in log.entries:
@@ -103,15 +131,12 @@ def _contiguous_sales(log: MoneyLog, *, is_abandoned: bool) -> tuple[list[tuple[
         last_seq += 1
     if is_abandoned:
         last_seq = max(last_seq, _last_seq(log))
-    log_sales: list[tuple[Entry, SaleBody]] = []
+    log_sales: list[_Document] = []
     nonces = set[bytes]()
     for seq in sorted(seq for seq in by_seq if seq <= last_seq):
         # A forked log has several entries per sequence number. Deduplicate their sales by nonce.
         for entry in sorted(by_seq[seq], key=lambda entry: entry.id):
-            if entry.kind == Kind.SALE:
-                with suppress(PeerError):
-                    sale = decode_sale(entry.body)
-                    if sale.nonce not in nonces:
-                        nonces.add(sale.nonce)
-                        log_sales.append((entry, sale))
+            if (sale := decode_document(entry)) is not None and sale.nonce not in nonces:
+                nonces.add(sale.nonce)
+                log_sales.append((entry, sale))
     return log_sales, last_seq

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
@@ -39,6 +39,11 @@ CREATE TABLE IF NOT EXISTS sale (
     nonce BLOB PRIMARY KEY, serial TEXT NOT NULL, log_id BLOB NOT NULL, seq INTEGER NOT NULL, receipt INTEGER NOT NULL,
     system TEXT NOT NULL, record TEXT NOT NULL, at_ms INTEGER NOT NULL
 );
+"""
+_UPGRADE_TO_2: Final = """
+ALTER TABLE sale ADD COLUMN rejection TEXT NOT NULL DEFAULT '';
+ALTER TABLE sale ADD COLUMN copy INTEGER NOT NULL DEFAULT 0;
+PRAGMA user_version = 2;
 """
 _SAVE_REQUEST: Final = """
 INSERT INTO request (key, system, sent_ms, tries, headers, body) VALUES (?, ?, ?, 1, ?, ?)
@@ -73,7 +78,7 @@ class FiscalSystem:
 
 @dataclass(frozen=True, slots=True)
 class ProcessedSale:
-    """A sale that was either accepted by the API or left to the accountant by a reset."""
+    """A sale or receipt copy that the API accepted or rejected, or that a reset left to the accountant."""
 
     nonce: bytes
     serial: int
@@ -83,8 +88,12 @@ class ProcessedSale:
     receipt: int
     system: str
     record: str
-    """The API's transaction id, or empty if the sale was never submitted."""
+    """The API's transaction id, or empty if the sale was not declared."""
     at_ms: int
+    rejection: str = ""
+    """The reason why the API rejected it, if it did."""
+    copy: int = 0
+    """The number of the copy, or 0 for the sale itself."""
 
 
 class FiscalOutbox:
@@ -157,16 +166,18 @@ class FiscalOutbox:
             with self._transaction():
                 pass
 
-    def save_chain(self, chain: Chain) -> None:
+    def save_chain(self, chain: Chain, sales: Sequence[ProcessedSale] = ()) -> None:
         with self._transaction():
             self._write_chain(chain)
-
-    def save_sales(self, sales: Sequence[ProcessedSale]) -> None:
-        with self._transaction():
             self._write_sales(sales)
 
+    def forget_rejected(self) -> None:
+        """Make the rejected sales pending again. Their requests and responses are kept."""
+        with self._transaction():
+            self._db.execute("DELETE FROM sale WHERE rejection != ''")
+
     def sales(self) -> list[ProcessedSale]:
-        """Return all processed sales in processing order."""
+        """Return all processed sales in processing order. A version 1 database lacks the last two columns."""
         rows = self._select("SELECT * FROM sale ORDER BY rowid")
         return [ProcessedSale(nonce, int(serial, 16), *rest) for nonce, serial, *rest in rows]
 
@@ -190,11 +201,8 @@ class FiscalOutbox:
         self._db.execute("UPDATE system SET chain = ? WHERE id = ?", (encode_chain(chain), chain.system))
 
     def _write_sales(self, sales: Sequence[ProcessedSale]) -> None:
-        rows = [
-            (sale.nonce, f"{sale.serial:x}", sale.log_id, sale.seq, sale.receipt, sale.system, sale.record, sale.at_ms)
-            for sale in sales
-        ]
-        self._db.executemany("INSERT OR IGNORE INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?)", rows)
+        rows = [(sale.nonce, f"{sale.serial:x}", *astuple(sale)[2:]) for sale in sales]
+        self._db.executemany("INSERT OR IGNORE INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
 
     def _select(self, query: str, values: tuple[apsw.SQLiteValue, ...] = ()) -> list[Row]:
         with _storage_errors():
@@ -239,7 +247,9 @@ def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
             with _storage_errors():
                 db.execute("PRAGMA journal_mode=wal")
                 db.execute("PRAGMA synchronous=FULL")
-                db.execute(_SCHEMA)
+                with db:
+                    if not db.pragma("user_version"):
+                        db.execute(_SCHEMA + _UPGRADE_TO_2)
             yield FiscalOutbox(db)
     except StoreInUse as error:
         raise AgentAlreadyRunning(

@@ -74,9 +74,9 @@ class StopReason(Enum):
     """The reason why a system has stopped submitting."""
 
     REFUSED = "refused"
-    """The API rejected a record, which is resubmitted once the cause is corrected."""
+    """The API refuses the system's records. The agent keeps trying."""
     TOO_OLD = "too old"
-    """The oldest unsent sale is a day old. The register needs a new system."""
+    """The API refused a sale that is a day old. The register needs a new system."""
     UNKNOWN = "unknown"
     """A response was lost and its idempotency key may have expired. The record must be looked up, not retried."""
 
@@ -107,7 +107,7 @@ class Due:
     behind: int = 0
     """Number of pending records after `first`."""
     original_id: str = ""
-    """The API's id of the record that `first` refunds."""
+    """The API's id of the record that `first` refunds or copies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,19 +137,21 @@ class NotSent:
 
 @dataclass(frozen=True, slots=True)
 class RecordNotFound:
-    """`GET /records` does not list the record whose response was lost."""
+    """The API did not record the request in flight, which is therefore built again with a new idempotency key."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordRejected:
-    """The API rejected the request permanently."""
+    """The API rejected the request."""
 
     message: str
+    stop: StopReason | None = None
+    """The reason to stop the system, or None if only this record may be at fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class RejectionCorrected:
-    """The cause of a rejection has been corrected."""
+    """A system that was stopped by a rejection tries again."""
 
 
 Event: TypeAlias = (
@@ -163,6 +165,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         RecordAccepted: frozenset({Live}),
         ResponseLost: frozenset({New}),
         NotSent: frozenset({New}),
+        RecordNotFound: frozenset({New}),
         RecordRejected: frozenset({Stopped}),
     },
     Live: {
@@ -170,10 +173,11 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         RecordAccepted: frozenset({Live}),
         ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
-        RecordRejected: frozenset({Stopped}),
+        RecordNotFound: frozenset({Live}),
+        RecordRejected: frozenset({Live, Stopped}),
     },
     Outage: {
-        Due: frozenset({Outage, Stopped}),
+        Due: frozenset({Outage}),
         ApiReachable: frozenset({Replaying}),
         ResponseLost: frozenset({Outage}),
     },
@@ -182,21 +186,22 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         RecordAccepted: frozenset({Replaying, Live}),
         ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
-        RecordRejected: frozenset({Stopped}),
+        RecordNotFound: frozenset({Replaying}),
+        RecordRejected: frozenset({Replaying, Stopped}),
     },
     Closing: {
         Due: frozenset({Closing, Stopped}),
         RecordAccepted: frozenset({Live}),
         ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
+        RecordNotFound: frozenset({Closing}),
         RecordRejected: frozenset({Stopped}),
     },
     Stopped: {
         Due: frozenset({Stopped}),
-        RecordAccepted: frozenset({Live, Replaying}),
         ResponseLost: frozenset({Stopped}),
         RecordNotFound: frozenset({New, Live, Replaying, Closing}),
-        RejectionCorrected: frozenset({New, Live, Replaying, Closing}),
+        RejectionCorrected: frozenset({New, Live, Outage, Replaying, Closing, Stopped}),
     },
 }
 """Phase -> allowed event -> possible next phases. Any other event raises `InvalidChainEvent`."""

@@ -13,7 +13,7 @@ from typing import Final
 
 from gateway.fiscal.client import RequestFailure
 from gateway.fiscal.formats import Base64Alphabet, JsonObject, format_percentage
-from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.lookup import fetch_records
 from gateway.fiscal.prices import FRENCH_RATES
 from gateway.fiscal.probe_requests import EVENT, ProbeSession
 from gateway.fiscal.replay_hash import HashVariant
@@ -182,13 +182,12 @@ async def _probe_timestamps(session: ProbeSession) -> ProbeFinding:
 
 async def _probe_metadata(session: ProbeSession) -> ProbeFinding:
     question = "Can a record be found by its metadata?"
-    records = await fetch_remote_records(session.client)
+    records = await fetch_records(session.client, session.system)
     if isinstance(records, RequestFailure):
         return ProbeFinding(
             question, f"its records cannot be read: {records.message}. Another machine could not take over"
         )
-    links = sum(bool(record.previous_id) for record in records)
-    return ProbeFinding(question, f"{len(records)} records are listed, {links} with a link to their predecessor")
+    return ProbeFinding(question, f"{len(records)} records are listed")
 
 
 def _unique_event() -> JsonObject:

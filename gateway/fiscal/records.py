@@ -1,4 +1,4 @@
-"""Conversion of a SALE log entry into two fiscal API records: an INTENTION, then a TRANSACTION.
+"""Conversion of log entries into fiscal API records: an INTENTION and a TRANSACTION per sale, a DUPLICATE per copy.
 
 ======================================  =====================================================================
 Sale                                    TRANSACTION type
@@ -15,7 +15,7 @@ characters (256). Up to 16 tenders (10) are merged in `payments.py`. `prices.py`
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import tzinfo
@@ -23,8 +23,9 @@ from enum import Enum, IntEnum
 from typing import Final
 
 from gateway.fiscal.formats import JsonObject, document_number, format_timestamp, sanitise_text
+from gateway.fiscal.ordering import ReceiptCopy
 from gateway.fiscal.payments import build_payments
-from gateway.fiscal.receipt import NamedLine, VatCodes, build_receipt
+from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt
 from gateway.fiscal.settings import Settings
 from mesh.core.entry import Entry
 from mesh.entries.catalogue import Catalogue
@@ -41,6 +42,7 @@ _TIP: Final = "Pourboire"
 _UNKNOWN_CASHIER: Final = "STAFF"
 _FULL_REFUND: Final = "Annulation"
 _PARTIAL_REFUND: Final = "Retour"
+_COPY_REASON: Final = "Demande du client"
 
 
 class NoPriceList(LocalError):
@@ -48,12 +50,18 @@ class NoPriceList(LocalError):
 
 
 class RecordStep(IntEnum):
-    """Distinguishes the records of one log entry. The values are part of idempotency keys and must not change."""
+    """Distinguishes the records of one log entry. The values are stored at the API and must not change."""
 
     INTENTION = 0
     TRANSACTION = 1
     EVENT = 2
     """An event that follows the entry's own records."""
+    COPY = 3
+
+    @property
+    def is_final(self) -> bool:
+        """True for the record that completes a sale or copy."""
+        return self in {RecordStep.TRANSACTION, RecordStep.COPY}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +80,8 @@ class RecordOperation(Enum):
     RECEIPT = "RECEIPT"
     CORRECTION = "CORRECTION"
     CANCELLATION = "CANCELLATION"
+    DUPLICATE = "DUPLICATE"
+    EVENT = "EVENT"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,27 +94,31 @@ class FiscalRecord:
     """Time of the record, by the register's clock."""
     sold_ms: int
     """Completion time of the sale, by the same clock."""
-    sale: bytes
-    """The sale's nonce, under which the API's transaction id is stored."""
+    nonce: bytes
+    """Identifies the sale or copy, even in a forked log."""
     body: JsonObject
-    number: str = ""
-    """Document number. Also used to look up a record whose response was lost."""
+    number: str
+    """The receipt's document number."""
     original_nonce: bytes = b""
-    """Nonce of the refunded sale, or empty."""
+    """Nonce of the refunded or copied sale, or empty."""
+    problem: str = ""
+    """The reason why the record cannot be built, if any. It is then treated as rejected."""
 
     def operation(self, issued_at: str, original_id: str) -> JsonObject:
-        """Build the request's `operation`. `original_id` is the API's id of the refunded record."""
-        document = {"document": {"number": self.number, "issued_at": issued_at}}
-        refund = {"type": self.kind.value, "record": {"id": original_id}}
+        """Build the request's `operation`. `original_id` is the API's id of the refunded or copied record."""
+        receipt = {"type": "RECEIPT", "document": {"number": self.number, "issued_at": issued_at}, **self.body}
+        reference = {"type": self.kind.value, "record": {"id": original_id}}
         match self.kind:
-            case RecordOperation.START_SALE:
+            case RecordOperation.START_SALE | RecordOperation.EVENT:
                 return {"type": self.kind.value, **self.body}
             case RecordOperation.RECEIPT:
-                return {"type": self.kind.value, **document, **self.body}
+                return receipt
             case RecordOperation.CORRECTION:
-                return {**refund, "reason": _PARTIAL_REFUND, "data": {**document, **self.body}}
+                return {**reference, "reason": _PARTIAL_REFUND, "data": receipt}
             case RecordOperation.CANCELLATION:
-                return {**refund, "reason": _FULL_REFUND}
+                return {**reference, "reason": _FULL_REFUND}
+            case RecordOperation.DUPLICATE:
+                return {**reference, "reason": _COPY_REASON, **self.body}
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,10 +133,19 @@ class Declared:
     """True for a test event, whose sales are submitted with the training flag."""
 
 
+def record_details(config: Declared, properties: JsonObject, cashier: int = 0) -> JsonObject:
+    """Build the `details` of an intention."""
+    return {
+        "creators": [{"type": "PERSON", "label": f"C{cashier}" if cashier else _UNKNOWN_CASHIER}],
+        "properties": properties,
+        **({"training": True} if config.is_training else {}),
+    }
+
+
 def records_of(
     entry: Entry, sale: SaleBody, config: Declared, prices: Catalogue | None, original: SaleBody | None = None
 ) -> tuple[FiscalRecord, FiscalRecord]:
-    """Build a sale's INTENTION and TRANSACTION, or raise :class:`NoPriceList` or :class:`NoVatCode`.
+    """Build a sale's INTENTION and TRANSACTION, or raise :class:`NoPriceList`.
 
     `prices` is the price list that the order references, or else the one in effect at the time. `original` is the sale
     being refunded, provided that it was declared.
@@ -133,34 +156,47 @@ def records_of(
     properties = {
         # A cancellation has no document, but every receipt number must be accounted for.
         "receipt": number,
+        # The register's own times are preserved here, because the record's time may be clamped.
         "begun_at": format_timestamp(begun_ms, config.zone),
         "sold_at": format_timestamp(entry.time_ms, config.zone),
     }
-    cashier = f"C{sale.order.cashier}" if sale.order.cashier else _UNKNOWN_CASHIER
-    intention: JsonObject = {
-        "details": {"creators": [{"type": "PERSON", "label": cashier}]},
-        # Preserve the register's own times, because the record's time may be clamped.
-        "properties": properties,
-        **({"training": True} if config.is_training else {}),
-    }
-    lines = _name_lines(sale.order, prices, original)
-    payments = build_payments(sale.tenders, config.settings.wristband_payment)
-    body = {**build_receipt(lines, config.codes), "payments": payments}
-    kind = RecordOperation.RECEIPT if original is None else _refund_operation(sale.order, original.order)
-    original_nonce = b"" if original is None else sale.about
-    first, second = (
-        RecordSource(entry.log_id, entry.seq, step) for step in (RecordStep.INTENTION, RecordStep.TRANSACTION)
+    intention = FiscalRecord(
+        RecordSource(entry.log_id, entry.seq, RecordStep.INTENTION),
+        RecordOperation.START_SALE,
+        max(begun_ms, entry.time_ms - INTENTION_LEAD_MS_MAX),
+        entry.time_ms,
+        sale.nonce,
+        {"details": record_details(config, properties, sale.order.cashier)},
+        number,
     )
-    return (
-        FiscalRecord(
-            first,
-            RecordOperation.START_SALE,
-            max(begun_ms, entry.time_ms - INTENTION_LEAD_MS_MAX),
-            entry.time_ms,
-            sale.nonce,
-            intention,
-        ),
-        FiscalRecord(second, kind, entry.time_ms, entry.time_ms, sale.nonce, body, number, original_nonce),
+    try:
+        receipt = build_receipt(_name_lines(sale.order, prices, original), config.codes)
+    except NoVatCode as error:
+        receipt, intention = {}, replace(intention, problem=str(error))
+    return intention, replace(
+        intention,
+        source=replace(intention.source, step=RecordStep.TRANSACTION),
+        kind=RecordOperation.RECEIPT if original is None else _refund_operation(sale.order, original.order),
+        time_ms=entry.time_ms,
+        body={**receipt, "payments": build_payments(sale.tenders, config.settings.wristband_payment)},
+        original_nonce=b"" if original is None else sale.about,
+    )
+
+
+def copy_record(entry: Entry, copy: ReceiptCopy, config: Declared, original_log: bytes | None) -> FiscalRecord:
+    """Build the DUPLICATE of a reprinted receipt. `original_log` is the id of the sale's log, if it was declared."""
+    number = document_number(config.register, original_log or entry.log_id, copy.number)
+    properties = {"original_document_number": number, "printed_at": format_timestamp(entry.time_ms, config.zone)}
+    return FiscalRecord(
+        RecordSource(entry.log_id, entry.seq, RecordStep.COPY),
+        RecordOperation.DUPLICATE,
+        entry.time_ms,
+        entry.time_ms,
+        copy.nonce,
+        {"number": str(copy.copy), "details": record_details(config, properties, copy.cashier)},
+        number,
+        original_nonce=copy.about if original_log else b"",
+        problem="" if original_log else "the original receipt was not declared to this system",
     )
 
 
@@ -203,7 +239,9 @@ def _line_text(line: OrderLine, prices: Catalogue | None) -> str:
 
 
 def _original_line_numbers(order: Order, original: Order) -> list[int]:
-    """Map each refunded line to its position on the original receipt."""
-    sold = [(line.kind, line.product, line.unit_minor) for line in original.lines]
-    refunded = [(line.kind, line.product, line.unit_minor) for line in order.lines]
-    return [sold.index(key) + 1 if key in sold else len(sold) + position for position, key in enumerate(refunded, 1)]
+    """Map each refunded line to its position on the original receipt. The API requires distinct positions."""
+    positions = defaultdict[tuple[LineKind, int, int], list[int]](list)
+    for position, line in enumerate(original.lines, 1):
+        positions[line.kind, line.product, line.unit_minor].append(position)
+    candidates = (positions[line.kind, line.product, line.unit_minor] for line in order.lines)
+    return [unused.pop(0) if unused else len(original.lines) + extra for extra, unused in enumerate(candidates, 1)]

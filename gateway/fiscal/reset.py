@@ -8,22 +8,27 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
 from gateway.fiscal.acknowledgements import build_reset_acknowledgement
-from gateway.fiscal.client import RequestFailure
-from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.client import FiscalClient, RequestFailure
+from gateway.fiscal.lookup import fetch_predecessors, fetch_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
-from gateway.fiscal.protocol import source_key
 from gateway.fiscal.records import RecordSource, RecordStep
 from gateway.fiscal.sales_source import LedgerSale, LedgerSalesSource
 from gateway.fiscal.service import ABANDONED_LOGS, load_abandoned_logs, load_client_factory
 from gateway.fiscal.setup import Setup
+from gateway.fiscal.state import Chain
+from gateway.fiscal.takeover import History, find_processed
 from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from mesh.core.certificate import VenueRoot
+from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError, PeerError
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
+
+_NEEDS_API: Final = "{}. A reset needs the API: nothing was changed, and the register's sales are kept"
 
 
 class NoSuchRegister(LocalError):
@@ -48,29 +53,41 @@ async def reset_register(
     if old is None:
         names = ", ".join(system.register for system in outbox.systems() if not system.is_decommissioned) or "none"
         raise NoSuchRegister(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
-    client = load_client_factory(outbox, directory).client()
-    records = await fetch_remote_records(client)
-    if isinstance(records, RequestFailure):
-        raise PeerError(
-            f"{records.message}. A reset needs the API: nothing was changed, and the register's sales are kept"
-        )
-    record_ids = {record.entry: record.record_id for record in records}
+    client, acknowledgements = load_client_factory(outbox, directory).client(), FiscalAckStore(directory, root)
+    history = await _fetch_history(client, old.id, acknowledgements)
     ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms)
     ledger.refresh()
     ledger.abandoned_logs = load_abandoned_logs(outbox)
-    sales = _all_pending_sales(ledger, register, {sale.nonce: sale for sale in outbox.sales()})
-    processed = [_as_processed(sale, old.id, record_ids) for sale in sales]
+    sent, now_ms = {sale.nonce: sale for sale in outbox.sales()}, SYSTEM_RUNTIME.unix_ms()
+    pending = _all_pending_sales(ledger, register, sent)
+    found = {sale.nonce: sale for sale in find_processed(pending, sent, Chain(old.id), history, register, now_ms)}
+    processed = [found.get(sale.body.nonce) or sale.processed(old.id, "", now_ms) for sale in pending]
     await setup.decommission(client, old.id)
     location = outbox.fact(f"location of {register}") or ""
     new, _ = await setup.ensure_system(client, register, location, old.generation + 1)
+    # The new system's first event names the last sale here, which tells a later takeover what was left.
+    last = (
+        RecordSource(pending[-1].entry.log_id, pending[-1].entry.seq, RecordStep.EVENT) if pending else old.chain.last
+    )
+    new = replace(new, chain=Chain(new.id, last=last))
     outbox.keep_fact(ABANDONED_LOGS, json.dumps(sorted(log_id.hex() for log_id in ledger.abandoned_logs)))
     outbox.replace_system(old, new, processed)
-    acknowledgements, now_ms = FiscalAckStore(directory, root), SYSTEM_RUNTIME.unix_ms()
-    old_sales = [sale for sale in outbox.sales() if sale.system == old.id]
-    for last in {sale.serial: sale for sale in old_sales}.values():
+    old_sales = [sale for sale in (*sent.values(), *processed) if sale.system == old.id and not sale.copy]
+    for newest in {sale.serial: sale for sale in sorted(old_sales, key=lambda sale: sale.receipt)}.values():
         with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
-            acknowledgements.put(build_reset_acknowledgement(last, new.id, now_ms))
-    return ResetResult(new, tuple(sale for sale, sent in zip(sales, processed, strict=True) if not sent.record))
+            acknowledgements.put(build_reset_acknowledgement(newest, new.id, now_ms))
+    return ResetResult(new, tuple(sale for sale in pending if sale.body.nonce not in found))
+
+
+async def _fetch_history(client: FiscalClient, system: str, acknowledgements: FiscalAckStore) -> History:
+    predecessors = await fetch_predecessors(client)
+    if isinstance(predecessors, RequestFailure):
+        raise PeerError(_NEEDS_API.format(predecessors.message))
+    earlier = predecessors.get(system, [])
+    records = await fetch_records(client, *earlier, system)
+    if isinstance(records, RequestFailure):
+        raise PeerError(_NEEDS_API.format(records.message))
+    return History(records, acknowledgements.newest().values() if earlier else ())
 
 
 def _all_pending_sales(ledger: LedgerSalesSource, register: str, sent: dict[bytes, ProcessedSale]) -> list[LedgerSale]:
@@ -82,14 +99,8 @@ def _all_pending_sales(ledger: LedgerSalesSource, register: str, sent: dict[byte
     return list(pending.sales)
 
 
-def _as_processed(sale: LedgerSale, system: str, record_ids: dict[str, str]) -> ProcessedSale:
-    """Mark a sale as processed, with its record id if the API received it and only the response was lost."""
-    record = record_ids.get(source_key(RecordSource(sale.entry.log_id, sale.entry.seq, RecordStep.TRANSACTION)), "")
-    position = (sale.entry.log_id, sale.entry.seq, sale.body.number)
-    return ProcessedSale(sale.body.nonce, sale.serial, *position, system, record, SYSTEM_RUNTIME.unix_ms())
-
-
 def unsent_rows(unsent: tuple[LedgerSale, ...]) -> Iterator[tuple[int, int, int]]:
-    """Yield each sale's receipt number, Unix time in milliseconds and gross amount in cents."""
+    """Yield each sale's receipt number, Unix time in milliseconds and gross amount in cents. Copies are omitted."""
     for sale in unsent:
-        yield sale.body.number, sale.entry.time_ms, sum(line.gross_minor for line in sale.body.order.lines)
+        if isinstance(sale.body, SaleBody):
+            yield sale.body.number, sale.entry.time_ms, sum(line.gross_minor for line in sale.body.order.lines)

@@ -15,7 +15,7 @@ from typing import Final
 
 import apsw
 
-from gateway.fiscal.ordering import MoneyLog, order_sales
+from gateway.fiscal.ordering import MoneyLog, ReceiptCopy, decode_document, order_sales
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.records import OPEN_PRODUCT
 from gateway.settlement.database import DATABASE_FILE, open_read_only, select
@@ -34,11 +34,16 @@ _NEWEST: Final = "SELECT data FROM entry WHERE log = ? ORDER BY seq DESC LIMIT 1
 
 @dataclass(frozen=True, slots=True)
 class LedgerSale:
-    """A sale with the serial number of the certificate that signed it."""
+    """A sale or a copy of its receipt, with the serial number of the certificate that signed it."""
 
     serial: int
     entry: Entry
-    body: SaleBody
+    body: SaleBody | ReceiptCopy
+
+    def processed(self, system: str, record: str, now_ms: int, rejection: str = "") -> ProcessedSale:
+        position = (self.entry.log_id, self.entry.seq, self.body.number)
+        copy = self.body.copy if isinstance(self.body, ReceiptCopy) else 0
+        return ProcessedSale(self.body.nonce, self.serial, *position, system, record, now_ms, rejection, copy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +63,8 @@ class _LogCursor:
     """All sales up to this sequence number are processed."""
     done_entries: int = 1
     """Number of entries up to `done_seq`, including the genesis. A higher count in the ledger reveals a fork."""
+    done_receipt: int = 0
+    """The highest receipt number up to `done_seq`."""
 
 
 @dataclass(slots=True)
@@ -124,19 +131,19 @@ class LedgerSalesSource:
         register.has_new_entries = False
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
         with closing(self._open()) as db:
-            for log in register.logs.values():
+            for log in sorted(register.logs.values(), key=_age):
                 ((stored,),) = select(db, "SELECT entries FROM log WHERE number = ?", (log.number,))
                 rows = select(db, _ENTRIES, (log.number, log.done_seq))
                 if log.done_seq and stored != log.done_entries + len(rows):
-                    log.done_seq, log.done_entries = 0, 1
+                    log.done_seq, log.done_entries, log.done_receipt = 0, 1, 0
                     rows = select(db, _ENTRIES, (log.number, 0))
                 log.entries = stored
                 entries = [decode_entry(data) for (data,) in rows]
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))
         sales, missing = list[LedgerSale](), set[bytes]()
         # Order each certificate separately, because a re-enrolled device restarts at receipt 1.
-        for serial, logs in sorted(by_device.items()):
-            last_receipt = max((sale.receipt for sale in sent.values() if sale.serial == serial), default=0)
+        for serial, logs in by_device.items():
+            last_receipt = max(register.logs[log.log_id].done_receipt for log in logs)
             ordered = order_sales(logs, self.abandoned_logs, last_receipt)
             new = [LedgerSale(serial, *pair) for pair in ordered.sales if pair[1].nonce not in sent]
             sales += new
@@ -157,16 +164,16 @@ class LedgerSalesSource:
         bodies = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
         return next((body for body in bodies if body.nonce == sent.nonce), None)
 
-    def prices(self, sale: LedgerSale) -> Catalogue | None:
+    def prices(self, entry: Entry, sale: SaleBody) -> Catalogue | None:
         """Return the sale's price list.
 
         For a manually entered amount, use the latest earlier list with `OPEN_PRODUCT`, or else the first later one.
         """
-        digest = sale.body.order.catalogue
+        digest = sale.order.catalogue
         if digest:
             return next((prices for _, prices in self._price_lists if prices.digest == digest), None)
-        before = [prices for at_ms, prices in reversed(self._price_lists) if at_ms <= sale.entry.time_ms]
-        later = [prices for at_ms, prices in self._price_lists if at_ms > sale.entry.time_ms]
+        before = [prices for at_ms, prices in reversed(self._price_lists) if at_ms <= entry.time_ms]
+        later = [prices for at_ms, prices in self._price_lists if at_ms > entry.time_ms]
         return next((prices for prices in (*before, *later) if _has_open_product(prices)), None)
 
     def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
@@ -182,15 +189,21 @@ class LedgerSalesSource:
         return open_read_only(self._path, self._root.venue_id)
 
 
+def _age(log: _LogCursor) -> tuple[int, int, int]:
+    """Return a sort key that puts a replaced register before its replacement. Serial numbers are random."""
+    certificate = log.genesis.certificate
+    return certificate.receipt_series, decode_entry(log.genesis.entry).time_ms, certificate.serial
+
+
 def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[bytes]) -> None:
     """Advance to just before the first unprocessed sale. A forked log is always reread in full."""
     if len({entry.seq for entry in entries}) < len(entries):
         return
     for entry in entries:
-        if entry.kind == Kind.SALE:
-            with suppress(PeerError):
-                if decode_sale(entry.body).nonce not in sent:
-                    return
+        if (document := decode_document(entry)) is not None:
+            if document.nonce not in sent:
+                return
+            log.done_receipt = max(log.done_receipt, document.number)
         log.done_seq, log.done_entries = entry.seq, log.done_entries + 1
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -13,21 +13,19 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import trio
 
 from gateway.fiscal import client as api
-from gateway.fiscal.acknowledgements import build_acknowledgement
+from gateway.fiscal.acknowledgements import AcknowledgementPublisher
 from gateway.fiscal.agent import IDLE_S, AgentContext, AgentProgress, SystemAgent
-from gateway.fiscal.lookup import fetch_remote_records
-from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, ProcessedSale, open_outbox
-from gateway.fiscal.pending import TakeoverState
-from gateway.fiscal.phases import RecordAccepted, Stopped
+from gateway.fiscal.lookup import fetch_predecessors, fetch_records
+from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, open_outbox
 from gateway.fiscal.receipt import system_vat_codes
 from gateway.fiscal.records import Declared
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.setup import key_path, read_key
-from gateway.fiscal.takeover import first_record_key, group_into_chains
-from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
+from gateway.fiscal.takeover import History, LedgerIncomplete
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
-from mesh.errors import LocalError, PeerError
+from mesh.errors import LocalError, PeerError, TapmeshError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -38,49 +36,20 @@ ZONE: Final = "time zone"
 PREEXISTING_SYSTEMS: Final = "used by another agent"
 ABANDONED_LOGS: Final = "logs given up"
 
-
-ACKNOWLEDGEMENT_INTERVAL_S: Final = 10.0
-"""Minimum interval between a register's acknowledgements while it has a backlog. Each costs a disk write."""
+_CONCURRENT_LISTINGS: Final = 16
 _WITHOUT_SYSTEM: Final = (
     "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company's file, run 'tapmesh "
     "fiscal setup' again, then restart the agent"
+)
+_CANNOT_CHECK: Final = "{}. Cannot check whether another agent has used these systems, so nothing was sent"
+_USED_ELSEWHERE: Final = (
+    "another agent may have sent sales of {}. Concurrent agents would break the record chains. Make sure that it has "
+    "stopped permanently, then start this one with --take-over"
 )
 
 
 class UsedElsewhere(LocalError):
     """Another machine's agent has sent sales to these systems."""
-
-
-class AcknowledgementPublisher:
-    """Stores fiscal acknowledgements, which the mesh replicates to tell registers which sales were submitted."""
-
-    def __init__(
-        self, acks: FiscalAckStore, sent: Iterable[ProcessedSale], on_progress: Callable[[AgentProgress], None]
-    ) -> None:
-        self._acks, self._on_progress = acks, on_progress
-        self._last_sales = {sale.system: sale for sale in sent}
-        self._records: dict[str, RecordAccepted] = {}
-        self._next_publish_at: dict[str, float] = {}
-
-    def on_progress(self, progress: AgentProgress) -> None:
-        """Store an acknowledgement if one is due and no sale is partly submitted, then forward the notification."""
-        system = progress.chain.system
-        if progress.sale is not None:
-            self._last_sales[system] = progress.sale
-        if progress.record is not None:
-            self._records[system] = progress.record
-        is_stopped = isinstance(progress.chain.phase, Stopped)
-        is_between_sales = progress.chain.intention is None and (progress.record is not None or is_stopped)
-        is_due = not progress.waiting or is_stopped or trio.current_time() >= self._next_publish_at.get(system, 0.0)
-        if is_between_sales and is_due and system in self._last_sales and system in self._records:
-            self._next_publish_at[system] = trio.current_time() + ACKNOWLEDGEMENT_INTERVAL_S
-            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
-                self._acks.put(
-                    build_acknowledgement(
-                        progress.chain, self._last_sales[system], self._records[system], SYSTEM_RUNTIME.unix_ms()
-                    )
-                )
-        self._on_progress(progress)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +112,7 @@ async def run_agent(
     warn: Callable[[str], None],
     *,
     takes_over: bool = False,
+    retries_rejected: bool = False,
     timeout_s: float = api.REQUEST_TIMEOUT_S,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -153,6 +123,8 @@ async def run_agent(
         ledger = LedgerSalesSource(directory, identity.root, SYSTEM_RUNTIME.unix_ms)
         ledger.abandoned_logs = load_abandoned_logs(outbox)
         await trio.to_thread.run_sync(ledger.refresh)
+        if retries_rejected:
+            outbox.forget_rejected()
         processed = {sale.nonce: sale for sale in outbox.sales()}
         context = AgentContext(ledger, processed, outbox, clients.throttle.now_ms, SYSTEM_RUNTIME.jitter, trio.sleep)
         acks = FiscalAckStore(directory, identity.root)
@@ -164,14 +136,18 @@ async def run_agent(
                 agents.append(SystemAgent(system, config, clients.client(), context, publisher.on_progress))
         await _take_over(agents, outbox, clients, acks if takes_over else None)
         task_status.started(len(agents))
+        rejected = {sale.system: sale for sale in processed.values() if sale.rejection}
         async with trio.open_nursery() as nursery:
             for agent in agents:
+                publisher.publish(agent.chain)  # The last run may have ended before its final acknowledgement.
+                if agent.chain.system in rejected:
+                    on_progress(AgentProgress(agent.register, agent.chain, 0, sale=rejected[agent.chain.system]))
                 nursery.start_soon(_run_forever, agent)
             known = {agent.register for agent in agents}
             while True:
                 for name in sorted(ledger.registers.keys() - known):
-                    known.add(name)
-                    if ledger.waiting(name, context.sent).sales:
+                    if ledger.has_new_entries(name) and ledger.waiting(name, context.sent).sales:
+                        known.add(name)
                         warn(_WITHOUT_SYSTEM.format(name=name))
                 await trio.sleep(IDLE_S)
                 ledger.refresh()
@@ -193,22 +169,31 @@ async def _take_over(
     preexisting = set(json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]"))
     if not preexisting:
         return
-    remote_records = await fetch_remote_records(clients.client())
-    if isinstance(remote_records, api.RequestFailure):
-        raise PeerError(
-            f"{remote_records.message}. Cannot check whether another agent has used these systems, so nothing was sent"
-        )
-    chains = group_into_chains(remote_records)
-    # Include systems without records, because a predecessor system may have received the register's sales.
-    used = [agent for agent in agents if agent.chain.system in preexisting and remote_records]
-    if used and acks is None:
-        names = ", ".join(agent.register for agent in used)
-        raise UsedElsewhere(
-            f"another agent may have sent sales of {names}. Concurrent agents would break the record chains. Make sure "
-            "that it has stopped permanently, then start this one with --take-over"
-        )
-    records = {record.entry: record for record in remote_records}
+    predecessors = await fetch_predecessors(clients.client())
+    if isinstance(predecessors, api.RequestFailure):
+        raise PeerError(_CANNOT_CHECK.format(predecessors.message))
     newest = {} if acks is None else await trio.to_thread.run_sync(acks.newest)
-    for agent in used:
-        agent.take_over(TakeoverState(chains.get(first_record_key(agent.chain.system), []), records, newest))
+    waiting = deque(agent for agent in agents if agent.chain.system in preexisting)
+    errors = list[TapmeshError]()
+
+    async def resume_waiting(client: api.FiscalClient) -> None:
+        while waiting and not errors:
+            agent = waiting.popleft()
+            earlier = predecessors.get(agent.chain.system, [])
+            records = await fetch_records(client, *earlier, agent.chain.system)
+            if isinstance(records, api.RequestFailure):
+                errors.append(PeerError(_CANNOT_CHECK.format(records.message)))
+            elif acks is not None:
+                try:
+                    agent.take_over(History(records, newest.values() if earlier else ()))
+                except LedgerIncomplete as error:
+                    errors.append(error)
+            elif records:
+                errors.append(UsedElsewhere(_USED_ELSEWHERE.format(agent.register)))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(min(len(waiting), _CONCURRENT_LISTINGS)):
+            nursery.start_soon(resume_waiting, clients.client())
+    if errors:
+        raise errors[0]
     outbox.keep_fact(PREEXISTING_SYSTEMS, "[]")

@@ -61,6 +61,8 @@ class Settings:
     """Code of the EVENT that gives a new system its first signature."""
     event_ends: str = "OFFLINE_MODE_END"
     """Code of the EVENT that ends an outage."""
+    event_rejected: str = "RECORD_REJECTED"
+    """Code of the EVENT that takes the place of a rejected record."""
 
     def with_value(self, name: str, value: str) -> Settings:
         """Return a copy with one setting changed, or raise :class:`BadFiscalSetting`."""

@@ -1,7 +1,7 @@
 """State of the fiscal submission state machine in `chain.py`, and its on-disk format.
 
 A chain is stored as deterministic CBOR, with each object encoded as `[tag, field, ...]`. Fields are positional: to
-change a class's fields, give it a new tag or decode both layouts.
+extend a class, append a field with a default.
 """
 
 from __future__ import annotations
@@ -51,8 +51,17 @@ class Intention:
     """An accepted INTENTION record that awaits its TRANSACTION."""
 
     record_id: str
+    """Empty if the intention was rejected and an EVENT took its place."""
     index: int | None
     """Position in the current replay, or None if the intention is referenced by id alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """A rejected record. An EVENT takes its place, and that of any later record of the same sale."""
+
+    source: RecordSource
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +74,23 @@ class Chain:
     sending: InFlightRequest | None = None
     intention: Intention | None = None
     last: RecordSource | None = None
-    """Source of the last accepted INTENTION or TRANSACTION of a sale."""
+    """Source of the last accepted record of a sale or copy."""
     last_ms: int = 0
     """Timestamp of the last accepted record."""
     attempt: int = 0
-    """Number of times that the next record was rejected."""
+    """Varies the next record's idempotency key. It is 0 until a request for that record is abandoned."""
+    length: int = 0
+    """Number of accepted records."""
+    rejection: Rejection | None = None
+
+    @property
+    def in_progress(self) -> RecordSource | None:
+        """The source of a partly submitted sale, which must be completed before any other."""
+        if self.rejection is not None:
+            return self.rejection.source
+        if self.sending is not None and self.sending.source.step is not RecordStep.EVENT:
+            return self.sending.source
+        return None if self.intention is None else self.last
 
     @property
     def request(self) -> RecordRequest | None:
@@ -84,6 +105,7 @@ _CLASSES: Final[dict[str, type[Any]]] = {
     "Sending": InFlightRequest,
     "Request": RecordRequest,
     "Intention": Intention,
+    "Rejection": Rejection,
     "Place": RecordSource,
     "New": New,
     "Live": Live,

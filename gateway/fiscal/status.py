@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
-from gateway.fiscal.outbox import FiscalOutbox
+from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, Replaying, Stopped
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.service import load_abandoned_logs
@@ -13,6 +14,20 @@ from mesh.core.certificate import VenueRoot
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _MINUTE_MS = 60_000
+_REJECTIONS_SHOWN = 10
+
+
+@dataclass(frozen=True, slots=True)
+class RejectedReceipt:
+    """A sale, or a numbered copy of its receipt, that the API rejected. Field names are JSON keys."""
+
+    receipt: int
+    copy: int
+    reason: str
+
+    @property
+    def line(self) -> str:
+        return f"{f'copy {self.copy} of ' if self.copy else ''}receipt {self.receipt} was rejected: {self.reason}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +45,16 @@ class RegisterFiscalStatus:
     """Sales that a reset left to the accountant."""
     missing: int
     """Number of incomplete logs that block further sales."""
+    rejected: tuple[RejectedReceipt, ...]
 
     @property
     def line(self) -> str:
         waits = f", {self.waiting} wait, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
         left = f", {self.left} for the accountant" if self.left else ""
         missing = f". {self.missing} of its logs are incomplete: let a gateway forward them" if self.missing else ""
-        return f"{self.register}: {self.phase}; {self.declared} sales declared{waits}{left}{missing}"
+        rejected = f", {len(self.rejected)} REJECTED" if self.rejected else ""
+        summary = f"{self.register}: {self.phase}; {self.declared} sales declared{waits}{rejected}{left}{missing}"
+        return "\n  ".join([summary, *(receipt.line for receipt in self.rejected[-_REJECTIONS_SHOWN:])])
 
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
@@ -45,15 +63,18 @@ def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) ->
     ledger.refresh()
     ledger.abandoned_logs = load_abandoned_logs(outbox)
     systems = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
+    register_by_log = {log_id: name for name, register in ledger.registers.items() for log_id in register.logs}
     register_by_system = {system.id: system.register for system in outbox.systems()}
-    sales = outbox.sales()
-    sent = {sale.nonce: sale for sale in sales}
+    sent = {sale.nonce: sale for sale in outbox.sales()}
+    by_register = defaultdict[str | None, list[ProcessedSale]](list)
+    for sale in sent.values():
+        by_register[register_by_system.get(sale.system) or register_by_log.get(sale.log_id)].append(sale)
     statuses = []
     for name in sorted(systems.keys() | ledger.registers.keys()):
         waiting = ledger.waiting(name, sent)
         if name not in systems and not waiting.sales:
             continue  # A till that only tops up.
-        processed = [sale for sale in sales if register_by_system.get(sale.system) == name]
+        processed = [sale for sale in by_register[name] if not sale.copy]
         first_ms = waiting.sales[0].entry.time_ms if waiting.sales else 0
         statuses.append(
             RegisterFiscalStatus(
@@ -65,8 +86,13 @@ def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) ->
                 declared=sum(bool(sale.record) for sale in processed),
                 waiting=len(waiting.sales),
                 oldest_minutes=max(0, ledger.register_ms(name) - first_ms) // _MINUTE_MS if first_ms else 0,
-                left=sum(not sale.record for sale in processed),
+                left=sum(not (sale.record or sale.rejection) for sale in processed),
                 missing=len(waiting.missing),
+                rejected=tuple(
+                    RejectedReceipt(sale.receipt, sale.copy, sale.rejection)
+                    for sale in by_register[name]
+                    if sale.rejection
+                ),
             )
         )
     return statuses

@@ -1,128 +1,115 @@
-"""Reconstruction of another agent's submission state from the records stored at the fiscal API.
+"""Reconstruction of submission state from the records that the fiscal API has stored.
 
-Every request, including its seed and hash, can be rebuilt byte for byte from the signed logs. The state machine repeats
-its steps with the stored records as responses. Nothing is sent, so expired idempotency keys do not matter.
+Each request carries in its metadata what the chain needs to continue. A takeover, a reset and a request with an unknown
+outcome all rely on these functions, so that none of them declares a sale twice.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
 
 from gateway.fiscal.chain import step
-from gateway.fiscal.phases import ApiReachable, Due, Live, NotSent, Outage, RecordAccepted, Replaying
-from gateway.fiscal.protocol import source_key
-from gateway.fiscal.records import Declared, FiscalRecord, RecordSource, RecordStep
-from gateway.fiscal.state import Chain
+from gateway.fiscal.formats import document_number
+from gateway.fiscal.lookup import RemoteRecord
+from gateway.fiscal.outbox import ProcessedSale
+from gateway.fiscal.phases import Buffer, Live, New, RecordAccepted, Replaying
+from gateway.fiscal.protocol import RecordRequest
+from gateway.fiscal.records import Declared, RecordStep
+from gateway.fiscal.sales_source import LedgerSale
+from gateway.fiscal.state import Chain, InFlightRequest, Rejection, SendMode
+from mesh.core.fiscal_mark import FiscalMark
+from mesh.entries.sale import SaleBody
+from mesh.errors import LocalError
 
-_NEVER_LATE_S: Final = 10**12
+
+class LedgerIncomplete(LocalError):
+    """The API has sales that the local ledger lacks. They would be declared again when they arrive."""
 
 
 @dataclass(frozen=True, slots=True)
-class RemoteRecord:
-    """A record as listed by `GET /records`."""
+class History:
+    """The records of all of a register's systems, oldest first."""
 
-    record_id: str
-    signature: str
-    previous_id: str
-    """Id of the preceding record in the system's chain, or empty for the first."""
-    entry: str
-    """The :func:`source_key` from the record's metadata."""
-    at_ms: int
-    """The timestamp from the metadata, or 0."""
-    remaining: int
-    """The `X-Replay-Remaining` value that was sent with the record."""
-    number: str
-    """The document number, if any."""
-    is_replayed: bool
-    is_event: bool
-
-    @property
-    def acceptance(self) -> RecordAccepted:
-        return RecordAccepted(self.record_id, self.signature)
-
-    def matches(self, record: FiscalRecord) -> bool:
-        """Compare by document number if both have one, otherwise by source entry."""
-        return (
-            self.number == record.number if record.number and self.number else self.entry == source_key(record.source)
-        )
+    records: Sequence[RemoteRecord]
+    acknowledgements: Iterable[FiscalMark] = ()
+    """Given if the register was reset, because they also cover the sales that were left to the accountant."""
 
 
-def parse_remote_record(item: object) -> RemoteRecord | None:
-    """Parse one result of `GET /records`. Return None if required fields are missing."""
-    match item:
-        case {
-            "content": {
-                "id": str(id_),
-                "operation": {"type": str(operation_type)} as operation,
-                "journal": {**journal},
-            } as content
-        }:
-            document = operation.get("document") or _child_object(operation, "data").get("document")
-            number = str(document.get("number", "")) if isinstance(document, Mapping) else ""
-            previous_id = str(_child_object(journal, "record").get("id", ""))
-            metadata = _child_object(item, "metadata")
-            return RemoteRecord(
-                record_id=id_,
-                signature=str(journal.get("signature", "")),
-                previous_id=previous_id,
-                entry=str(metadata.get("entry", "")),
-                at_ms=_parse_int(metadata.get("time")),
-                remaining=_parse_int(metadata.get("remaining")),
-                number=number,
-                is_replayed="replayed_by" in content,
-                is_event=operation_type == "EVENT",
+def restore_chain(system: str, history: History, config: Declared) -> Chain:
+    """Return the state of the agent that had sent the system's records."""
+    chain = Chain(system)
+    for record in history.records:
+        if record.system != system or record.source is None:
+            continue
+        phase = chain.phase if record.remaining else New()
+        if isinstance(phase, Live):
+            phase = Replaying(Buffer(phase.last, phase.last.signature))
+        mode = SendMode.REPLAYED if record.remaining else SendMode.ONLINE
+        request = RecordRequest({"X-Replay-Remaining": record.remaining}, b"")
+        sending = InFlightRequest(request, mode, record.source, record.at_ms, record.at_ms, record.hash)
+        rejection = Rejection(record.source, record.rejection) if record.rejection else chain.rejection
+        chain = replace(chain, phase=phase, sending=sending, length=record.position - 1, rejection=rejection)
+        chain = step(chain, RecordAccepted(record.record_id, record.signature), config)
+    return chain
+
+
+def find_processed(
+    pending: Sequence[LedgerSale],
+    sent: Mapping[bytes, ProcessedSale],
+    chain: Chain,
+    history: History,
+    register: str,
+    now_ms: int,
+) -> list[ProcessedSale]:
+    """Return the `pending` sales that must not be sent, given the restored `chain`, or raise `LedgerIncomplete`."""
+    by_key = {key: sale for sale in pending for key in sale_keys(sale, register)}
+    _require_known([record for record in history.records if record.key and record.key not in by_key], sent, register)
+    processed = {
+        sale.body.nonce: sale.processed(chain.system, "", now_ms) for sale in _left_by_resets(pending, history)
+    }
+    for record in history.records:
+        if (sale := by_key.get(record.key)) is None:
+            continue
+        if record.completes_sale:
+            record_id = "" if record.rejection else record.record_id
+            processed[sale.body.nonce] = sale.processed(record.system, record_id, now_ms, record.rejection)
+        elif record.system == chain.system and record.source == chain.in_progress:
+            processed.pop(sale.body.nonce, None)  # A rejected sale whose resubmission has begun.
+    return [processed[sale.body.nonce] for sale in pending if sale.body.nonce in processed]
+
+
+def sale_keys(sale: LedgerSale, register: str) -> set[str]:
+    """Return each value of `RemoteRecord.key` that identifies `sale`."""
+    keys = {sale.body.nonce.hex(), f"{sale.entry.log_id.hex()}/{sale.entry.seq}"}
+    if isinstance(sale.body, SaleBody):
+        keys.add(document_number(register, sale.entry.log_id, sale.body.number))
+    return keys
+
+
+def _left_by_resets(pending: Sequence[LedgerSale], history: History) -> list[LedgerSale]:
+    """Return the sales up to each reset. A new system's first event names the last sale that the reset left."""
+    receipts = {ack.register: ack.receipt for ack in history.acknowledgements}
+    starts = {
+        (record.source.log_id, record.source.seq)
+        for record in history.records
+        if record.position == 1 and record.source is not None and record.source.step is RecordStep.EVENT
+    }
+    ends = {sale.serial: index for index, sale in enumerate(pending) if (sale.entry.log_id, sale.entry.seq) in starts}
+    return [
+        sale
+        for index, sale in enumerate(pending)
+        if index <= ends.get(sale.serial, -1)
+        or (isinstance(sale.body, SaleBody) and sale.body.number <= receipts.get(sale.serial, 0))
+    ]
+
+
+def _require_known(records: Sequence[RemoteRecord], sent: Mapping[bytes, ProcessedSale], register: str) -> None:
+    unknown = [record for record in records if record.nonce not in sent]
+    if unknown:
+        known = {key for sale in sent.values() for key in (sale.record, f"{sale.log_id.hex()}/{sale.seq}")}
+        if any(known.isdisjoint({record.key, record.record_id}) for record in unknown):
+            raise LedgerIncomplete(
+                f"the fiscal API has sales of {register} that are missing from this ledger. Let a gateway forward "
+                "everything first, or some would be sent twice. Nothing was sent"
             )
-        case _:
-            return None
-
-
-def _parse_int(value: object) -> int:
-    return int(value) if isinstance(value, str) and value.isascii() and value.isdigit() else 0
-
-
-def _child_object(value: object, name: str) -> Mapping[str, object]:
-    child = value.get(name) if isinstance(value, Mapping) else None
-    return child if isinstance(child, Mapping) else {}
-
-
-def group_into_chains(records: Iterable[RemoteRecord]) -> dict[str, list[RemoteRecord]]:
-    """Return each system's records in chain order, keyed by :func:`first_record_key`."""
-    listed = list(records)
-    successors = {record.previous_id: record for record in listed}
-    chains: dict[str, list[RemoteRecord]] = {}
-    for first in listed:
-        if not first.previous_id:
-            chain = [first]
-            while (following := successors.get(chain[-1].record_id)) is not None:
-                chain.append(following)
-            chains[first.entry] = chain
-    return chains
-
-
-def first_record_key(system: str) -> str:
-    """Return the source key of a system's initial EVENT."""
-    return source_key(next_event_source(Chain(system)))
-
-
-def next_event_source(chain: Chain) -> RecordSource:
-    return replace(chain.last or RecordSource(chain.system.encode(), 0, RecordStep.EVENT), step=RecordStep.EVENT)
-
-
-def apply_remote_record(chain: Chain, due: Due, remote: RemoteRecord, config: Declared) -> Chain:
-    """Advance the chain past `remote`, which corresponds to `due.first` or, if that is None, to an EVENT."""
-    if remote.at_ms:
-        due = replace(due, now_ms=remote.at_ms)  # Reproduces the original timestamp, and therefore the hash.
-    if not remote.is_replayed:
-        never_late = replace(config.settings, late_after_s=_NEVER_LATE_S)
-        config = replace(config, settings=never_late)
-    elif isinstance(chain.phase, Live):
-        chain = step(chain, NotSent(), config)
-    if isinstance(chain.phase, Outage):
-        chain = step(chain, ApiReachable(), config)
-    if isinstance(chain.phase, Replaying):
-        # Keep the replay length that the other agent announced, even if more sales have arrived.
-        due = replace(due, behind=remote.remaining)
-        chain = replace(chain, phase=Replaying(replace(chain.phase.buffer, remaining=0 if remote.is_event else None)))
-    return step(step(chain, due, config), remote.acceptance, config)

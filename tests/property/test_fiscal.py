@@ -135,7 +135,7 @@ class Agent:
                 place = chain.sending.source
                 self.accepted.add(place)
                 if first is not None and place == first.source and place.step is RecordStep.TRANSACTION:
-                    self.by_sale[first.sale] = answer.record_id
+                    self.by_sale[first.nonce] = answer.record_id
                 chain = step(chain, answer, DECLARED)
             case "not sent":
                 chain = step(chain, NotSent(), DECLARED)

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 from trio.testing import MockClock
 
-from gateway.fiscal.lookup import fetch_remote_records
-from gateway.fiscal.pending import TakeoverState
-from tests.fiscal_world import HOUR_MS, Agent, Api, Register
+from gateway.fiscal_trial.state import RecordRefusal
+from tests.fiscal_world import FISH, HOUR_MS, Agent, Api, Register
+from tests.unit.gateway.fiscal.test_records import BEERS, sold
 
 SALES = 12
 
@@ -21,10 +22,20 @@ async def night(seed: int, directory: Path) -> None:
     api, register = Api(rng), Register(rng)
     agent = Agent(api, register, directory / "0")
     machines = 1
+    rejected = set[int]()
+    if has_bad_sales := seed % 3 == 2:
+        api.state = replace(api.state, refusals=(RecordRefusal("Fish", as_rejected=rng.random() < 0.5),))
     try:
-        for _ in range(SALES):
+        for number in range(1, SALES + 1):
             api.now_ms += rng.choice((1_000, 20_000, 120_000, HOUR_MS))
-            register.sells(api.now_ms)
+            if has_bad_sales and rng.random() < 0.3:
+                register.sells(api.now_ms, sold(*FISH))
+                register.last = None
+                rejected.add(number)
+            else:
+                register.sells(api.now_ms)
+            if number not in rejected and rng.random() < 0.2:
+                register.reprints(number)
             if rng.random() < 0.8:
                 register.arrives(whole=False)
             api.is_up = rng.random() < 0.7
@@ -33,20 +44,19 @@ async def night(seed: int, directory: Path) -> None:
             if rng.random() < 0.1:
                 api.is_up = api.is_calm = True
                 register.arrives(whole=True)
-                await agent.takes_over(directory / str(machines), with_marks=rng.random() < 0.5)
+                await agent.takes_over(directory / str(machines))
                 machines, api.is_calm = machines + 1, False
-        api.is_up = api.is_calm = True
-        register.arrives(whole=True)
-        rounds = 0
-        while await agent.works():
-            rounds += 1
-            assert rounds < 20 * SALES, (agent.system.chain, agent.news[-1])
+        await agent.finishes()
+        assert {sale.receipt for sale in agent.outbox.sales() if not sale.record} == rejected
+        assert all("injected" in sale.rejection for sale in agent.outbox.sales() if not sale.record)
     finally:
         agent.close()
     journal = api.journal
-    assert api.transactions == register.sold
+    assert api.transactions == [key for number, key in enumerate(register.sold, 1) if number not in rejected]
+    assert api.entries("INTENTION::DUPLICATE") == register.copied
     assert journal["is_unbroken"] and not journal["duplicates"]
-    assert not journal["open_intentions"] and not journal["still_to_replay"]
+    assert journal["open_intentions"] == len(rejected) and not journal["still_to_replay"]
+    assert [mark.receipt for mark in agent.marks.values()] == [SALES]
 
 
 @pytest.mark.parametrize("seeds", [range(first, first + 25) for first in range(0, 125, 25)], ids=str)
@@ -94,7 +104,7 @@ async def test_sales_delayed_by_23_hours_are_declared(tmp_path: Path, mock_clock
     while await agent.works():
         pass
     for _ in range(23 * 4):
-        register.sells(api.now_ms)
+        register.sells(api.now_ms, sold(*BEERS))
         api.now_ms += HOUR_MS // 4
     register.arrives(whole=True)
     while await agent.works():
@@ -103,21 +113,3 @@ async def test_sales_delayed_by_23_hours_are_declared(tmp_path: Path, mock_clock
     assert api.transactions == register.sold
     events = [one for one in api.journal["records"] if one["operation"] == "EVENT"]
     assert len(events) == 2, "the system began, and the outage is in the journal too"
-
-
-async def test_sales_of_an_earlier_system_are_not_resubmitted(tmp_path: Path, mock_clock: MockClock) -> None:
-    mock_clock.autojump_threshold = 0
-    api, register = Api(random.Random(3)), Register(random.Random(3))
-    api.is_calm = True
-    agent = Agent(api, register, tmp_path / "0")
-    register.sells(api.now_ms)
-    register.arrives(whole=True)
-    while await agent.works():
-        pass
-    held = await fetch_remote_records(agent.client)
-    assert isinstance(held, list)
-    agent.directory = tmp_path / "1"
-    agent.starts()
-    agent.system.take_over(TakeoverState([], {one.entry: one for one in held}, {}))
-    assert agent.system.waiting == 0
-    agent.close()

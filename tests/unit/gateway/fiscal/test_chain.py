@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import replace
+from itertools import product
 from typing import Any, Final
 
 import pytest
 
 from gateway.fiscal import phases
-from gateway.fiscal.chain import HOUR_MS, step
-from gateway.fiscal.protocol import PollRecord, RecordRequest, RetryRequest, classify_response, idempotency_key
+from gateway.fiscal.chain import HOUR_MS, is_too_old, step
+from gateway.fiscal.protocol import RecordRequest, RetryRequest, classify_response, idempotency_key, is_processing
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep
 from gateway.fiscal.settings import ReplayRecord, Settings
 from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode, decode_chain, encode_chain
@@ -230,50 +231,79 @@ def test_a_new_system_gets_its_first_signature_by_an_event():
 # --- Stopped ----------------------------------------------------------------------------------------------------
 
 
-def test_rejection_stops_the_chain_and_the_retry_has_a_new_key():
+def test_refusal_of_the_system_stops_the_chain_and_the_retry_has_a_new_key():
     till = Driver(1)
     till.due()
     refused = till.headers["X-Idempotency-Key"]
-    till.apply(phases.RecordRejected("400"))
+    till.apply(phases.RecordRejected("405", phases.StopReason.REFUSED))
     till.due()
-    assert till.chain.phase == phases.Stopped(phases.StopReason.REFUSED, phases.Live(LAST), "400")
+    assert till.chain.phase == phases.Stopped(phases.StopReason.REFUSED, phases.Live(LAST), "405")
     assert till.chain.request is None
     till.apply(phases.RejectionCorrected())
-    till.due()
+    assert till.next_request()["operation"]["type"] == "TRANSACTION"
     assert till.headers["X-Idempotency-Key"] != refused
 
 
-def test_a_day_without_the_api_ends_a_system():
+def test_events_take_the_places_of_a_rejected_sale_in_a_replay():
+    till = Driver(2)
+    till.lose_network()
+    till.apply(phases.ApiReachable())
+    till.due()
+    till.apply(phases.RecordRejected("400"))
+    for remaining, operation in zip("3210", ("EVENT", "EVENT", "TRANSACTION", "RECEIPT"), strict=True):
+        assert till.next_request()["operation"]["content"]["operation"]["type"] == operation
+        assert till.headers["X-Replay-Remaining"] == remaining
+        till.accept()
+
+
+@pytest.mark.parametrize("is_intention_replaced", [False, True])
+def test_rejection_of_the_replacing_event_stops_the_chain(is_intention_replaced):
+    till = Driver(1)
+    till.due()
+    if is_intention_replaced:
+        till.apply(phases.RecordRejected("first"))
+        till.due()
+    till.accept()
+    if not is_intention_replaced:
+        till.due()
+        till.apply(phases.RecordRejected("first"))
+    till.due()
+    till.apply(phases.RecordRejected("second"))
+    assert re.fullmatch("first.*second", till.chain.phase.message)
+    till.apply(phases.RejectionCorrected())
+    assert till.next_request()["operation"]["type"] == ("EVENT" if is_intention_replaced else "RECEIPT")
+
+
+def test_long_outage_is_split_so_that_offsets_have_four_digits():
+    till = Driver(1)
+    till.lose_network()
+    till.apply(phases.ApiReachable(), phases.Due(till.now_ms, till.now_ms, till.waiting[0], 25_000))
+    assert till.headers["X-Replay-Remaining"] == "9999"
+
+
+def test_sale_that_is_a_day_old_is_still_tried():
     till = Driver(1)
     till.lose_network()
     till.now_ms = SOLD_MS + 24 * HOUR_MS
-    till.due()
-    till.due()
-    assert isinstance(till.chain.phase, phases.Stopped) and till.chain.phase.reason is phases.StopReason.TOO_OLD
-    with pytest.raises(InvalidChainEvent):
-        till.apply(phases.RejectionCorrected())
+    till.apply(phases.ApiReachable())
+    assert till.next_request()["operation"]["type"] == "REPLAY"
+    assert is_too_old(till.chain, phases.Due(till.now_ms, till.now_ms, till.waiting[0], 1))
 
 
 def test_the_day_is_counted_by_the_clock_of_the_register():
     till = Driver(1)
     two_days_ahead = till.now_ms + 48 * HOUR_MS
-    till.apply(phases.Due(two_days_ahead, till.now_ms, till.waiting[0], 1))
-    assert isinstance(till.chain.phase, phases.Outage)
+    assert not is_too_old(till.chain, phases.Due(two_days_ahead, till.now_ms, till.waiting[0], 1))
 
 
-@pytest.mark.parametrize("is_found", [True, False])
-def test_request_with_an_expired_key_is_looked_up_instead_of_retried(is_found):
+def test_request_with_an_expired_key_is_looked_up_instead_of_retried():
     till = Driver(1)
     till.due()
     till.apply(phases.ResponseLost(), phases.ApiReachable())
     till.apply(phases.Due(till.now_ms + 23 * HOUR_MS, till.now_ms, till.waiting[0], 1))
-    assert isinstance(till.chain.phase, phases.Stopped) and till.chain.request is None
-    if is_found:
-        till.accept()
-        assert till.next_request()["record"] == {"id": "id1"}
-    else:
-        till.apply(phases.RecordNotFound())
-        assert till.next_request()["operation"]["type"] == "REPLAY"
+    assert till.chain.phase.reason is phases.StopReason.UNKNOWN and till.chain.request is None
+    till.apply(phases.RecordNotFound())
+    assert till.next_request()["operation"]["type"] == "REPLAY"
 
 
 @pytest.mark.parametrize(
@@ -312,9 +342,9 @@ def test_stored_tags_are_independent_of_class_names():
     chain = Chain("id", phases.Stopped(phases.StopReason.UNKNOWN, phases.New()), sending)
     request, place = ["Request", ["headers", "k", "v"], b"body"], ["Place", b"log", 7, ["Step", 1]]
     in_flight = ["Sending", request, ["How", "online"], place, 1, 2, "", False]
-    stored = encode(["Chain", "id", ["Stopped", ["Why", "unknown"], ["New"], ""], in_flight, None, None, 0, 0])
-    assert encode_chain(chain) == stored
-    assert decode_chain(stored) == chain
+    released = ["Chain", "id", ["Stopped", ["Why", "unknown"], ["New"], ""], in_flight, None, None, 0, 0]
+    assert encode_chain(chain) == encode([*released, 0, None])
+    assert decode_chain(encode(released)) == chain
 
 
 def test_corrupt_stored_chain_raises_storage_error():
@@ -326,16 +356,9 @@ def test_corrupt_stored_chain_raises_storage_error():
 # --- Requests and answers ---------------------------------------------------------------------------------------
 
 
-def test_idempotency_key_is_a_uuid4_of_entry_step_and_attempt():
-    place = RecordSource(bytes(16), 7, RecordStep.INTENTION)
-    sources = (
-        place,
-        replace(place, seq=8),
-        replace(place, step=RecordStep.TRANSACTION),
-        replace(place, log_id=b"\1" * 16),
-    )
-    keys = {idempotency_key(item, attempt) for item in sources for attempt in (0, 1)}
-    assert len(keys) == 8 and idempotency_key(place, 0) in keys
+def test_idempotency_key_is_a_uuid4_of_system_position_and_attempt():
+    keys = {idempotency_key(*arguments) for arguments in product("ab", (1, 2), (0, 1))}
+    assert len(keys) == 8 and idempotency_key("a", 1, 0) in keys
     assert all(
         re.fullmatch(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}", key) for key in keys
     )
@@ -345,10 +368,13 @@ def test_idempotency_key_is_a_uuid4_of_entry_step_and_attempt():
     ("status", "content", "expected"),
     [
         (200, {"id": "a", "state": "ACCEPTED", "journal": {"signature": "s"}}, phases.RecordAccepted("a", "s")),
-        (200, {"id": "a", "state": "ACCEPTED", "mode": "PROCESSING"}, PollRecord("a")),
+        (200, {"id": "a", "state": "ACCEPTED", "mode": "PROCESSING"}, phases.ResponseLost()),
         (200, {"id": "a", "state": "REJECTED", "logs": [{"message": "no"}]}, phases.RecordRejected("REJECTED: no")),
         (400, {"code": "E_BAD_REQUEST", "message": "wrong"}, phases.RecordRejected("400 E_BAD_REQUEST: wrong")),
-        (422, None, phases.RecordRejected("422 : no reason was given")),
+        (400, None, phases.RecordRejected("400 : no reason was given", phases.StopReason.REFUSED)),
+        (405, {"message": "no\x1b[2J"}, phases.RecordRejected("405 : no [2J", phases.StopReason.REFUSED)),
+        (413, None, phases.RecordRejected("413 : no reason was given")),
+        (408, None, RetryRequest()),
         (401, None, RetryRequest()),
         (409, None, RetryRequest()),
         (429, None, RetryRequest()),
@@ -359,3 +385,10 @@ def test_idempotency_key_is_a_uuid4_of_entry_step_and_attempt():
 )
 def test_responses_are_classified_by_status_and_state(status, content, expected):
     assert classify_response(status, {"content": content}) == expected
+
+
+def test_signed_transaction_is_polled_until_finished_but_an_open_intention_is_not():
+    processing = {"mode": "PROCESSING", "journal": {"signature": "s"}}
+    assert is_processing({**processing, "type": "TRANSACTION::RECEIPT"})
+    assert not is_processing({**processing, "type": "INTENTION::TRANSACTION"})
+    assert is_processing({"mode": "PROCESSING", "type": "INTENTION::TRANSACTION"})

@@ -9,12 +9,11 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 import pytest
-from gateway.fiscal_trial.schemas import RECORD
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
 from gateway.fiscal.formats import canonical_json, document_number, format_euros, format_timestamp
 from gateway.fiscal.payments import PAYMENTS_MAX, build_payments
-from gateway.fiscal.receipt import NoVatCode, VatCodes, vat_codes
+from gateway.fiscal.receipt import VatCodes, vat_codes
 from gateway.fiscal.records import (
     TEXT_CHARS_MAX,
     Declared,
@@ -24,6 +23,7 @@ from gateway.fiscal.records import (
     records_of,
 )
 from gateway.fiscal.settings import Settings, WristbandPayment
+from gateway.fiscal_schema import first_violation
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
@@ -53,7 +53,7 @@ CODES: Final = vat_codes(
         {"code": "REDUCED_2", "percentage": "5.5", "description": "", "historic": False},
         {"code": "REDUCED_3", "percentage": "19.6", "description": "", "historic": True},
     ],
-    "EXEMPT",
+    "NOT_SUBJECT",
 )
 DECLARED: Final = Declared("B07 Main stage bar", PARIS, CODES, Settings())
 AT: Final = "2026-07-04T21:10:21+02:00"
@@ -95,7 +95,7 @@ BEER: Final = (
 )
 CUP: Final = (
     '{"data":{"text":"Gobelet","type":"ITEM","unit":{"price":{"exclusive":"1.00","inclusive":"1.00"},"quantity":"2"},'
-    '"value":{"base":"2.00"},"vat":{"code":"EXEMPT","type":"VAT_EXEMPTION"}},"details":{"concept":"GOOD",'
+    '"value":{"base":"2.00"},"vat":{"code":"NOT_SUBJECT","type":"VAT_EXEMPTION"}},"details":{"concept":"GOOD",'
     '"number":"2","purpose":"STANDARD"},"type":"SALE"}'
 )
 
@@ -104,12 +104,12 @@ def test_a_sale_is_an_intention_and_a_receipt():
     intention, receipt = records(sold(*BEERS, by={PaymentMethod.WRISTBAND: 1500}))
     assert (intention.time_ms, receipt.time_ms) == (SOLD_MS - 16_000, SOLD_MS)
     assert golden(intention) == (
-        '{"details":{"creators":[{"label":"C1","type":"PERSON"}]},"properties":{"begun_at":"2026-07-04T21:10:05+02:00",'
-        '"receipt":"B07-AAAAAAAA-000412","sold_at":"2026-07-04T21:10:21+02:00"},"type":"TRANSACTION"}'
+        '{"details":{"creators":[{"label":"C1","type":"PERSON"}],"properties":{"begun_at":"2026-07-04T21:10:05+02:00",'
+        '"receipt":"B07-AAAAAAAA-000412","sold_at":"2026-07-04T21:10:21+02:00"}},"type":"TRANSACTION"}'
     )
     assert golden(receipt) == (
         '{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"10.83","inclusive":"13.00","percentage":"20",'
-        '"type":"VAT_RATE"},{"code":"EXEMPT","exclusive":"2.00","type":"VAT_EXEMPTION"}],'
+        '"type":"VAT_RATE"},{"code":"NOT_SUBJECT","exclusive":"2.00","type":"VAT_EXEMPTION"}],'
         '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000412"},'
         f'"entries":[{BEER},{CUP}],'
         '"payments":[{"details":{"amount":"15.00","currency":"EUR"},"name":"Cashless","type":"OTHER"}],'
@@ -152,13 +152,19 @@ def test_partial_refund_is_a_correction_with_original_line_numbers():
     sale = sold(*BEERS)
     _, correction = records(refund_of(sale, 1), sale)
     assert golden(correction, "id-of-412") == (
-        '{"data":{"breakdown":[{"code":"EXEMPT","exclusive":"-2.00","type":"VAT_EXEMPTION"}],'
+        '{"data":{"breakdown":[{"code":"NOT_SUBJECT","exclusive":"-2.00","type":"VAT_EXEMPTION"}],'
         '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000413"},'
         f'"entries":[{CUP.replace("SALE", "RETURN")}],'
         '"payments":[{"details":{"amount":"-2.00","currency":"EUR"},"type":"CASH"}],'
-        '"totals":{"vat":{"amount":"0.00","exclusive":"-2.00","inclusive":"-2.00"}}},'
+        '"totals":{"vat":{"amount":"0.00","exclusive":"-2.00","inclusive":"-2.00"}},"type":"RECEIPT"},'
         '"reason":"Retour","record":{"id":"id-of-412"},"type":"CORRECTION"}'
     )
+
+
+def test_refunded_lines_of_one_product_get_distinct_numbers():
+    sale = sold(BEERS[1], BEERS[0], BEERS[0])
+    _, correction = records(refund_of(sale, 2), sale)
+    assert [entry["details"]["number"] for entry in correction.body["entries"]] == ["2", "3"]
 
 
 def test_refund_of_an_undeclared_sale_is_a_receipt():
@@ -228,8 +234,7 @@ def test_a_sale_waits_for_the_price_list_that_it_names():
 
 
 def test_unknown_vat_rate_is_rejected():
-    with pytest.raises(NoVatCode, match="no VAT rate of 19 %"):
-        records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
+    assert all("no VAT rate of 19 %" in record.problem for record in records(sold((LineKind.GOODS, 1, 1, 500, 1900))))
 
 
 # --- Payments ---------------------------------------------------------------------------------------------------
@@ -271,7 +276,8 @@ def test_every_payment_method_is_declared_as_the_table_says(method):
     assert payment["details"] == {"amount": "-11.00", "currency": "EUR"}
     _, record = records(sold(*BEERS, by={method: 1500}))
     reference = {"id": "01900000-0000-7000-8000-000000000001"}
-    RECORD({"type": "TRANSACTION", "record": reference, "operation": record.operation(AT, "")}, "content")
+    content = {"type": "TRANSACTION", "record": reference, "operation": record.operation(AT, "")}
+    assert first_violation("record", content) is None
 
 
 @pytest.mark.parametrize("method", PaymentMethod)
@@ -339,4 +345,4 @@ def test_times_have_25_characters_also_when_clocks_go_back():
 
 
 def test_exempt_items_need_no_rate_code():
-    assert VatCodes({}, "EXEMPT").code_for(None) is VatCodes({}, "EXEMPT").code_for(0) is None
+    assert VatCodes({}, "NOT_SUBJECT").code_for(None) is VatCodes({}, "NOT_SUBJECT").code_for(0) is None

@@ -104,10 +104,10 @@ def test_typed_amount_uses_the_effective_price_list_with_an_open_product(ledger)
     log.append(Kind.SALE, replace(typed, tenders=(Tender(PaymentMethod.CASH, 500, b""),)).encode())
     ledger.receive(log)
     (sale,) = ledger.source.waiting(BAR, {}).sales
-    assert ledger.source.prices(sale) is None
+    assert ledger.source.prices(sale.entry, sale.body) is None
     without = replace(PRICES, products=tuple(item for item in PRICES.products if item.name != "Bar"), digest=b"")
     office.append(Kind.CATALOGUE, without.encode())
     office.append(Kind.CATALOGUE, PRICES.encode())
     ledger.receive(office)
-    found = ledger.source.prices(sale)
+    found = ledger.source.prices(sale.entry, sale.body)
     assert found is not None and found.digest == PRICES.digest
