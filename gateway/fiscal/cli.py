@@ -14,40 +14,24 @@ import trio
 
 from gateway.fiscal import service
 from gateway.fiscal.agent import AgentProgress
-from gateway.fiscal.client import REQUEST_TIMEOUT_S, parse_api_address
-from gateway.fiscal.company import EXAMPLE, Company, read_company
+from gateway.fiscal.cli_setup import FILE, directory_option, probe, setup
+from gateway.fiscal.client import REQUEST_TIMEOUT_S
 from gateway.fiscal.export import build_export, check_export
 from gateway.fiscal.formats import format_euros, format_timestamp
-from gateway.fiscal.outbox import FiscalOutbox, NotSetUp, open_outbox, open_outbox_read_only
-from gateway.fiscal.probe import run_probes as ask_all
-from gateway.fiscal.probe_requests import ProbeSession
+from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from gateway.fiscal.reset import reset_register, unsent_rows
-from gateway.fiscal.setup import Setup, key_path
+from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.core.certificate import VenueRoot, parse_venue_root
-from mesh.core.text import decode_text
-from mesh.errors import LocalError
+from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.system.files import read_file, require_absent, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
 
-COMPANY: Final = "company"
-_PROBE_REGISTER: Final = "tapmesh probe"
-"""Register name of the probe's temporary system."""
-_COMPANY_BYTES_MAX: Final = 256 * 1024
 _EXPORT_BYTES_MAX: Final = 4 * 1024**3
-_FILE: Final = click.Path(path_type=Path, dir_okay=False)
-_DIRECTORY = click.option(
-    "--dir",
-    "directory",
-    type=click.Path(path_type=Path, file_okay=False),
-    required=True,
-    help="The settlement service's directory. Its ledger is only read.",
-)
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print machine-readable JSON.")
 
 
@@ -56,73 +40,12 @@ def fiscal() -> None:
     """Declare sales to France's fiscal API. Untested against the real service: see docs/FISCAL.md."""
 
 
-def _print_example(context: click.Context, _parameter: click.Parameter, value: bool) -> None:
-    if value:
-        click.echo(EXAMPLE, nl=False)
-        context.exit()
+fiscal.add_command(setup)
+fiscal.add_command(probe)
 
 
 @fiscal.command()
-@click.argument("company", type=_FILE)
-@_DIRECTORY
-@click.option("--api", help="The fiscal API's address, https://HOST. Test and live hosts share no data.")
-@click.option("--key", type=_FILE, help="File (mode 600) with the account's API key and secret on two lines.")
-@click.option(
-    "--example",
-    is_flag=True,
-    is_eager=True,
-    expose_value=False,
-    callback=_print_example,
-    help="Print an example COMPANY file.",
-)
-def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> None:
-    """Create COMPANY's organisation, taxpayer, locations and one system per register at the API.
-
-    Safe to run again after a failure or with more registers: existing resources are reused.
-    """
-    with exit_on_error():
-        text = read_file(company, bytes_max=_COMPANY_BYTES_MAX, meaning="the company's file")
-        parsed = read_company(text)
-        identity = load_identity(directory)
-        with open_outbox(directory) as outbox:
-            address = api or outbox.fact(service.API)
-            if address is None:
-                raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
-            parse_api_address(address)
-            _require_same_api(outbox, address)
-            preexisting = run_interruptible(
-                partial(_set_up, parsed, outbox, Setup(parsed, identity.root.venue_id, echo), directory, address, key)
-            )
-            outbox.keep_fact(COMPANY, decode_text(text))
-            outbox.keep_fact(service.ZONE, parsed.time_zone)
-            outbox.keep_fact(service.SETTINGS, json.dumps(parsed.settings.as_strings()))
-            known = json.loads(outbox.fact(service.PREEXISTING_SYSTEMS) or "[]")
-            outbox.keep_fact(service.PREEXISTING_SYSTEMS, json.dumps(sorted({*known, *preexisting})))
-    echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
-
-
-def _require_same_api(outbox: FiscalOutbox, address: str) -> None:
-    known = outbox.fact(service.API)
-    if known is not None and known != address and outbox.systems():
-        raise LocalError(
-            f"the existing systems belong to {known}, not to {address}. Move the directory 'fiscal' away to start "
-            "afresh; nothing was sent"
-        )
-
-
-async def _set_up(
-    company: Company, outbox: FiscalOutbox, provisioner: Setup, directory: Path, address: str, key: Path | None
-) -> list[str]:
-    if not key_path(directory).exists():
-        if key is None:
-            raise LocalError("the first setup requires the account's API key: --key FILE. Nothing was sent")
-        await provisioner.create_unit_key(service.make_client_factory(address, key).client(), directory)
-    outbox.keep_fact(service.API, address)
-    return await provisioner.systems(service.load_client_factory(outbox, directory).client(), outbox)
-
-
-@fiscal.command()
-@_DIRECTORY
+@directory_option
 @click.option(
     "--take-over",
     "takes_over",
@@ -185,7 +108,7 @@ def _show_progress(output: Output, with_rejections: set[str], progress: AgentPro
 
 
 @fiscal.command()
-@_DIRECTORY
+@directory_option
 @_JSON
 def status(directory: Path, *, as_json: bool) -> None:
     """Show each register's declared and pending sales. Works while the agent runs."""
@@ -199,45 +122,9 @@ def status(directory: Path, *, as_json: bool) -> None:
 
 
 @fiscal.command()
-@_DIRECTORY
-@click.option("--answers", type=_FILE, required=True, help="Write all requests and responses to this new file.")
-def probe(directory: Path, answers: Path) -> None:
-    """Detect undocumented API behaviour on a TEST account, and save the matching settings.
-
-    Creates a temporary system and sends about fifty small records. Never use a live account: the records would stay in
-    its journal permanently.
-    """
-    with exit_on_error():
-        require_absent(answers)
-        identity = load_identity(directory)
-        with open_outbox(directory) as outbox:
-            address = outbox.fact(service.API) or ""
-            if parse_api_address(address or "https://-").host.startswith("live"):
-                raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
-            provisioner = Setup(_load_company(outbox), identity.root.venue_id, echo)
-            run_interruptible(partial(_probe, outbox, provisioner, directory, identity.root, answers))
-
-
-async def _probe(outbox: FiscalOutbox, provisioner: Setup, directory: Path, root: VenueRoot, answers: Path) -> None:
-    client = service.load_client_factory(outbox, directory).client()
-    location = next((outbox.fact(f"location of {known.register}") for known in outbox.systems()), None)
-    system, _ = await provisioner.ensure_system(client, _PROBE_REGISTER, location or "", 0)
-    config = service.load_register_config(outbox, system, root)
-    session = ProbeSession(client, system.id, config.codes, config.zone, answers, config.settings)
-    try:
-        async for finding in ask_all(session):
-            echo(f"{finding.question}\n    {finding.answer}")
-    finally:
-        with trio.CancelScope(shield=True):
-            await provisioner.decommission(client, system.id)
-    outbox.keep_fact(service.SETTINGS, json.dumps(session.settings.as_strings()))
-    echo(f"The agent uses these settings from its next start. All requests and responses are in {answers}")
-
-
-@fiscal.command()
 @click.argument("register")
-@_DIRECTORY
-@click.option("--unsent", type=_FILE, help="Write the sales that the accountant has to declare to this new file.")
+@directory_option
+@click.option("--unsent", type=FILE, help="Write the sales that the accountant has to declare to this new file.")
 def reset(register: str, directory: Path, unsent: Path | None) -> None:
     """Give REGISTER a new system after its sales have gone unsent for a day. Stop the agent first.
 
@@ -249,7 +136,7 @@ def reset(register: str, directory: Path, unsent: Path | None) -> None:
             require_absent(unsent)
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
-            provisioner = Setup(_load_company(outbox), identity.root.venue_id, echo)
+            provisioner = Setup(identity.root.venue_id, echo)
             result = run_interruptible(partial(reset_register, directory, identity.root, outbox, register, provisioner))
             zone = service.load_register_config(outbox, result.system, identity.root).zone
         lines = [
@@ -265,8 +152,8 @@ def reset(register: str, directory: Path, unsent: Path | None) -> None:
 
 
 @fiscal.command()
-@click.argument("file", type=_FILE)
-@_DIRECTORY
+@click.argument("file", type=FILE)
+@directory_option
 def export(file: Path, directory: Path) -> None:
     """Write a ZIP archive for the tax office to the new file FILE. Works while the agent runs.
 
@@ -282,18 +169,11 @@ def export(file: Path, directory: Path) -> None:
 
 
 @fiscal.command()
-@click.argument("file", type=_FILE)
-@click.option("--root", type=_FILE, required=True, help="The venue's root certificate, from a trusted source.")
+@click.argument("file", type=FILE)
+@click.option("--root", type=FILE, required=True, help="The venue's root certificate, from a trusted source.")
 def check(file: Path, root: Path) -> None:
     """Verify an export's signatures and tables against the venue's root certificate."""
     with exit_on_error():
         authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
         summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
     echo(f"{summary.entries} entries verified. {summary.declared} of {summary.sales} sales have an API response")
-
-
-def _load_company(outbox: FiscalOutbox) -> Company:
-    text = outbox.fact(COMPANY)
-    if text is None:
-        raise NotSetUp("the fiscal agent is not set up: run 'tapmesh fiscal setup' first")
-    return read_company(text.encode())

@@ -3,28 +3,30 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from datetime import tzinfo
+from itertools import count
 from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
-from gateway.fiscal.client import FiscalClient, RequestFailure
-from gateway.fiscal.formats import JsonObject, format_timestamp
+from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
+from gateway.fiscal.formats import JsonObject, canonical_json, format_timestamp
 from gateway.fiscal.payments import build_payments
-from gateway.fiscal.phases import RecordAccepted
+from gateway.fiscal.phases import RecordAccepted, RecordRejected
 from gateway.fiscal.protocol import classify_response
-from gateway.fiscal.receipt import NamedLine, VatCodes, build_receipt
+from gateway.fiscal.receipt import NamedLine, build_receipt
+from gateway.fiscal.records import Declared
 from gateway.fiscal.replay_hash import replay_hash
+from gateway.fiscal.resources import ApiResource, retry
 from gateway.fiscal.settings import ResolvedId, Settings
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, Tender
 from mesh.errors import PeerError
 from mesh.views.register.vat import net_amount
 
-EVENT: Final[JsonObject] = {"type": "EVENT", "code": "TEST", "description": "tapmesh tries how this API reads a rule"}
+_ALPHABETS_DIFFER: Final = frozenset("+/-_")
+"""A hash without these characters (about one in four) is identical in both base64 alphabets."""
 
 
 class ProbeFailed(PeerError):
@@ -35,106 +37,110 @@ class ProbeFailed(PeerError):
 class ProbeResponse:
     """The parts of a response that probes evaluate."""
 
-    is_accepted: bool
-    message: str
-    record_id: str = ""
+    refusal: str
+    """The reason, or empty if the record was accepted."""
     signature: str = ""
     ids: Mapping[ResolvedId, str] = field(default_factory=dict)
-    """Candidate ids for references to a replayed record, by response field."""
+    """The record's id, and the other candidates for references to a replayed record, by response field."""
+
+    @property
+    def link(self) -> JsonObject:
+        return {"id": self.ids.get(ResolvedId.ID, "")}
+
+    @property
+    def verdict(self) -> str:
+        return f"refused ({self.refusal})" if self.refusal else "accepted"
 
 
-@dataclass(slots=True)
 class ProbeSession:
-    """A system on a test account. `anchor` is its last online record, from which a replay starts."""
+    """A system on a test account. `transcript` is a JSON Lines file of requests and responses."""
 
-    client: FiscalClient
-    system: str
-    codes: VatCodes
-    zone: tzinfo
-    transcript: Path
-    """JSON Lines file of requests and responses."""
-    settings: Settings = field(default_factory=Settings)
-    anchor: ProbeResponse = field(default_factory=lambda: ProbeResponse(False, ""))
-    now_ms: Callable[[], int] = lambda: int(time.time() * 1000)
-    sales_built: int = 0
+    def __init__(
+        self, client: FiscalClient, system: str, config: Declared, transcript: Path, now_ms: Callable[[], int]
+    ) -> None:
+        self.client, self.system, self.codes = client, system, config.codes
+        self.settings: Settings = config.settings
+        self.question = ""
+        self.anchor = ProbeResponse("")
+        """The last online record, from which a replay starts."""
+        self.accepted: dict[str, bool] = {}
+        """`metadata.entry` of each accepted record, and True if it was replayed."""
+        self._zone, self._transcript, self._now_ms = config.zone, transcript, now_ms
+        self._seed, self._serials = "", count(1)
 
-    async def send_online(self, question: str, content: JsonObject) -> ProbeResponse:
-        result = await self._post(question, content, {})
-        if result.is_accepted:
-            self.anchor = result
-        return result
+    async def send_online(self, content: JsonObject) -> ProbeResponse:
+        response = await self._post(content, {})
+        if not response.refusal:
+            self.anchor, self._seed = response, response.signature
+        return response
 
-    async def renew_anchor(self, question: str) -> ProbeResponse:
-        """Send an online EVENT, which isolates the next probe from the previous one."""
-        result = await self.send_online(question, self.intention(EVENT))
-        if not result.is_accepted:
-            raise ProbeFailed(f"cannot probe: the API rejects an EVENT with the code TEST ({result.message})")
-        return result
+    async def renew_anchor(self) -> None:
+        """Send an online EVENT, which isolates the next replay from the previous one."""
+        if refusal := (await self.send_online(self.event())).refusal:
+            raise ProbeFailed(f"cannot probe: the API refuses the EVENT of the setting event_begins ({refusal})")
 
     async def replay(
-        self,
-        question: str,
-        inner: JsonObject,
-        *,
-        remaining: int = 0,
-        age_s: float = 10,
-        seed: str = "",
-        wrong_hash: str = "",
-    ) -> tuple[ProbeResponse, str]:
-        """Replay `inner`, dated `age_s` seconds ago. Return the response and the next record's seed."""
-        operation: JsonObject = {
-            "type": "REPLAY",
-            "recorded_at": format_timestamp(self.now_ms() - int(age_s * 1000), self.zone),
-            "record": {"id": self.anchor.record_id},
-            "seed": seed or self.anchor.signature,
-            "content": inner,
-        }
-        content = self.intention(operation)
-        digest = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
-        headers = {"X_Replay_Hash": wrong_hash or digest, "X_Replay_Remaining": str(remaining)}
-        return await self._post(question, content, headers), digest
+        self, inner: JsonObject | None = None, *, remaining: int = 0, age_s: int = 10, wrong_hash: str = ""
+    ) -> ProbeResponse:
+        """Replay `inner`, dated `age_s` seconds ago. The default is an event whose hash reveals the base64 alphabet."""
+        content, digest = self._wrap(inner or self.event(), age_s)
+        while inner is None and not _ALPHABETS_DIFFER & set(digest):
+            content, digest = self._wrap(self.event(), age_s)
+        headers = {"X-Replay-Hash": wrong_hash or digest, "X-Replay-Remaining": str(remaining)}
+        response = await self._post(content, headers)
+        if not response.refusal:
+            self._seed = digest
+        return response
 
-    def intention(self, operation: JsonObject) -> JsonObject:
-        return {"type": "INTENTION", "system": {"id": self.system}, "operation": operation}
+    def _wrap(self, inner: JsonObject, age_s: int) -> tuple[JsonObject, str]:
+        recorded_at = format_timestamp(self._now_ms() - age_s * 1000, self._zone)
+        fields: JsonObject = {"recorded_at": recorded_at, "record": self.anchor.link, "seed": self._seed}
+        content = self.intention("REPLAY", {**fields, "content": inner})
+        return content, replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
 
-    def sale(self, reference: JsonObject, *, wrong_vat: bool = False, returned: int = 0) -> JsonObject:
-        """Build a transaction for one item. A non-zero `returned` adds a cup return whose amount has that sign."""
-        self.sales_built += 1
-        rate = max(self.codes.by_rate)
+    def intention(self, kind: str = "TRANSACTION", fields: JsonObject | None = None) -> JsonObject:
+        return {"type": "INTENTION", "system": {"id": self.system}, "operation": {"type": kind, **(fields or {})}}
+
+    def event(self, code: str = "") -> JsonObject:
+        description = f"Test record {next(self._serials)} of tapmesh fiscal probe"
+        return self.intention("EVENT", {"code": code or self.settings.event_begins, "description": description})
+
+    def sale(self, intention: JsonObject, *, returned: int = 0, **vat: str) -> JsonObject:
+        """Build a transaction for one item, with the fields of its VAT breakdown overridden by `vat`.
+
+        A non-zero `returned` adds a returned cup whose amount has that sign.
+        """
+        rate = max(self.codes.by_rate, default=2000)
         lines = [NamedLine(OrderLine(LineKind.GOODS, 1, 1, 650, 0, 0, rate, 650, net_amount(650, rate)), "Essai", 1)]
         if returned:
             lines.append(NamedLine(OrderLine(LineKind.CUP_BACK, 2, -1, 100, 0, 0, None, -100, None), "Gobelet", 2))
         body = json.loads(json.dumps(build_receipt(lines, self.codes)))
         if returned < 0:
             body["entries"][1]["data"]["value"]["base"] = "-1.00"
-        if wrong_vat:
-            body["breakdown"][0]["amount"] = "0.01"
-        payments = build_payments(
-            [Tender(PaymentMethod.CASH, 650 - 100 * bool(returned), b"")], self.settings.wristband_payment
-        )
-        number = f"TEST-{self.now_ms() % 10**9}-{self.sales_built}"
-        operation = {"type": "RECEIPT", "document": {"number": number}, **body, "payments": payments}
-        return {"type": "TRANSACTION", "record": reference, "operation": operation}
+        body["breakdown"][0] |= vat
+        tender = Tender(PaymentMethod.CASH, sum(named.line.gross_minor for named in lines), b"")
+        body["payments"] = build_payments([tender], self.settings.wristband_payment)
+        body["document"] = {"number": f"TEST-{self._now_ms() % 10**9}-{next(self._serials)}"}
+        return {"type": "TRANSACTION", "record": intention, "operation": {"type": "RECEIPT", **body}}
 
-    async def _post(self, question: str, content: JsonObject, headers: Mapping[str, str]) -> ProbeResponse:
-        response = await self.client.post("/records", content, str(uuid4()), **headers)
-        body = None if isinstance(response, RequestFailure) else response.body
-        self._log_exchange(question, content, response.message, body)
+    async def exchange(self, method: str, path: str, body: JsonObject, headers: Mapping[str, str]) -> Answer:
+        """Send and log a request. Transient failures are retried, so that they do not pass for findings."""
+        headers = {"X-Idempotency-Key": str(uuid4()), **headers}
+        response = await retry(lambda: self.client.request(method, path, canonical_json(body), headers))
         if isinstance(response, RequestFailure):
-            raise ProbeFailed(f"{response.message}. Run the probe again; the responses so far are in {self.transcript}")
-        event = classify_response(response.status, response.body)
-        if not isinstance(event, RecordAccepted):
-            return ProbeResponse(False, getattr(event, "message", response.message))
-        ids = {ResolvedId.ID: event.record_id}
-        for id_field in (ResolvedId.RECORD, ResolvedId.REPLAYED_BY):
-            match response.content.get(id_field.value):
-                case {"id": str(id_)}:
-                    ids[id_field] = id_
-                case _:
-                    pass
-        return ProbeResponse(True, "accepted", event.record_id, event.signature, ids)
+            raise ProbeFailed(f"{response.message}. Run the probe again; its responses are in {self._transcript}")
+        line = {"question": self.question, "sent": body["content"], "words": response.message, "answer": response.body}
+        with self._transcript.open("a", encoding="utf-8") as file:
+            file.write(json.dumps({**line, "headers": headers}, ensure_ascii=False) + "\n")
+        return response
 
-    def _log_exchange(self, question: str, sent: object, message: str, response: object) -> None:
-        line = {"question": question, "sent": sent, "words": message, "answer": response}
-        with self.transcript.open("a", encoding="utf-8") as file:
-            file.write(json.dumps(line, ensure_ascii=False) + "\n")
+    async def _post(self, content: JsonObject, headers: Mapping[str, str]) -> ProbeResponse:
+        entry = f"probe/{next(self._serials)}"
+        response = await self.exchange("POST", "/records", {"content": content, "metadata": {"entry": entry}}, headers)
+        outcome = classify_response(response.status, response.body)
+        if not isinstance(outcome, RecordAccepted):
+            return ProbeResponse(outcome.message if isinstance(outcome, RecordRejected) else response.message)
+        self.accepted[entry] = bool(headers)
+        record = ApiResource(response.body)
+        links = {name: record.text(name.value, "id") for name in ResolvedId if record.text(name.value, "id")}
+        return ProbeResponse("", outcome.signature, {ResolvedId.ID: outcome.record_id, **links})

@@ -64,7 +64,7 @@ async def reset_register(
     processed = [found.get(sale.body.nonce) or sale.processed(old.id, "", now_ms) for sale in pending]
     await setup.decommission(client, old.id)
     location = outbox.fact(f"location of {register}") or ""
-    new, _ = await setup.ensure_system(client, register, location, old.generation + 1)
+    new = await setup.ensure_system(client, register, location, old.generation + 1)
     # The new system's first event names the last sale here, which tells a later takeover what was left.
     last = (
         RecordSource(pending[-1].entry.log_id, pending[-1].entry.seq, RecordStep.EVENT) if pending else old.chain.last

@@ -21,7 +21,7 @@ from gateway.fiscal.receipt import system_vat_codes
 from gateway.fiscal.records import Declared
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.settings import Settings, read_settings
-from gateway.fiscal.setup import key_path, read_key
+from gateway.fiscal.setup import PREEXISTING_SYSTEMS, declare_version, key_path, read_key
 from gateway.fiscal.takeover import History, LedgerIncomplete
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
@@ -33,10 +33,10 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 API: Final = "api"
 SETTINGS: Final = "settings"
 ZONE: Final = "time zone"
-PREEXISTING_SYSTEMS: Final = "used by another agent"
 ABANDONED_LOGS: Final = "logs given up"
 
 _CONCURRENT_LISTINGS: Final = 16
+_VERSION_RETRY_S: Final = 3600
 _WITHOUT_SYSTEM: Final = (
     "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company's file, run 'tapmesh "
     "fiscal setup' again, then restart the agent"
@@ -143,6 +143,7 @@ async def run_agent(
                 if agent.chain.system in rejected:
                     on_progress(AgentProgress(agent.register, agent.chain, 0, sale=rejected[agent.chain.system]))
                 nursery.start_soon(_run_forever, agent)
+            nursery.start_soon(_declare_version, clients.client(), outbox, warn)
             known = {agent.register for agent in agents}
             while True:
                 for name in sorted(ledger.registers.keys() - known):
@@ -157,6 +158,15 @@ async def _run_forever(agent: SystemAgent) -> None:
     while True:
         pause_s = await agent.run_once()
         await trio.sleep(pause_s)
+
+
+async def _declare_version(client: api.FiscalClient, outbox: FiscalOutbox, warn: Callable[[str], None]) -> None:
+    while True:
+        try:
+            return await declare_version(client, outbox)
+        except PeerError:
+            warn("the fiscal API was not told the new software version yet; sales are sent regardless")
+            await trio.sleep(_VERSION_RETRY_S)
 
 
 async def _take_over(

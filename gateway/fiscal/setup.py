@@ -1,58 +1,47 @@
 """Provisioning at the fiscal API: organisation, API key, taxpayer, locations and one system per register.
 
-Each step looks for an existing resource first, so setup can be repeated after a failure or on another machine.
-Duplicates matter because each live system is billed.
+Each step looks for an existing resource first, so setup can be repeated after a failure, with a changed company file
+or on another machine. A duplicate system would be billed, and would receive the register's sales a second time.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from secrets import token_hex
 from typing import Final
-from uuid import uuid4
 
-import trio
-
-from gateway.fiscal.client import Answer, ApiKey, FiscalClient, RequestFailure
-from gateway.fiscal.company import Company
+from gateway.fiscal.client import ApiKey, FiscalClient
+from gateway.fiscal.company import Company, Location
 from gateway.fiscal.formats import JsonObject
-from gateway.fiscal.lookup import list_collection
 from gateway.fiscal.outbox import DIRECTORY, FiscalOutbox, FiscalSystem
+from gateway.fiscal.resources import DECOMMISSIONED, ApiResource, SetupFailed, list_resources, reconcile, send
 from gateway.fiscal.state import Chain
-from mesh.errors import LocalError, PeerError
+from mesh.errors import LocalError
 from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.version import VERSION
 
 KEY_FILE: Final = "api-key"
 _KEY_BYTES_MAX: Final = 4096
-_TRIES_MAX: Final = 5
-_DECOMMISSIONED: Final = "DECOMMISSIONED"
-_SOFTWARE: Final = {"name": "tapmesh", "version": "1"}
 
-
-class SetupFailed(PeerError):
-    """A provisioning request failed. Completed steps are reused by the next run."""
-
-
-@dataclass(frozen=True, slots=True)
-class ApiResource:
-    """An organisation, taxpayer, location or system as returned by the API."""
-
-    id: str
-    state: str
-    fields: Mapping[str, object]
+# Keys of the outbox's configuration table.
+PREEXISTING_SYSTEMS: Final = "used by another agent"
+SIREN: Final = "siren"
+_UNIT: Final = "organisation"
+_DECLARED_VERSION: Final = "software version"
 
 
 def read_key(path: Path) -> ApiKey:
     """Read an API key and its secret from a private two-line file."""
-    text = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the fiscal API key")
-    match text.decode("utf-8", "replace").split():
-        case [key, secret]:
+    data = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the fiscal API key")
+    match data.decode("utf-8-sig", "replace").split():
+        case [key, secret] if (key + secret).isascii() and (key + secret).isprintable():
             return ApiKey(key, secret)
         case _:
-            raise LocalError(f"{path} must have two lines: the API key, and its secret")
+            raise LocalError(f"{path} must have two lines of plain text: the API key, and its secret")
 
 
 def key_path(directory: Path) -> Path:
@@ -60,157 +49,188 @@ def key_path(directory: Path) -> Path:
     return directory / DIRECTORY / KEY_FILE
 
 
+async def declare_version(client: FiscalClient, outbox: FiscalOutbox) -> None:
+    """Tell the active systems the software version, once after each upgrade."""
+    if outbox.fact(_DECLARED_VERSION) != VERSION:
+        ours = {system.id for system in outbox.systems()}
+        for system in await list_resources(client, "systems"):
+            if system.id in ours and not system.is_retired:
+                await reconcile(client, "systems", system, {}, _software())
+        outbox.keep_fact(_DECLARED_VERSION, VERSION)
+
+
 class Setup:
-    """Idempotent provisioning steps. `report` receives a message for each resource found or created."""
+    """Idempotent provisioning steps. `report` receives a message for each resource found, created or updated."""
 
-    def __init__(self, company: Company, venue_id: bytes, report: Callable[[str], None]) -> None:
-        self._company, self._venue, self._report = company, venue_id.hex()[:8], report
+    def __init__(self, venue_id: bytes, report: Callable[[str], None]) -> None:
+        self._venue, self._report = venue_id.hex()[:8], report
 
-    async def create_unit_key(self, client: FiscalClient, directory: Path) -> None:
-        """Ensure that the selling organisation (UNIT) exists and store a new key for it. Needs the GROUP's token."""
-        name = self._company.trade_name
-        unit_fields: JsonObject = {"type": "UNIT", "name": name}
-        unit = await self._find_or_create(client, "organizations", f"organisation {name}", unit_fields, unit_fields)
-        content = {"type": "API_KEY", "name": f"tapmesh-{self._venue}"}
-        created = await self._request(client, "POST", "/subjects", content, X_Scope_Identifier=unit.id)
-        match created.content.get("credentials"):
-            case {"key": str(key), "secret": str(secret)}:
-                write_new_file(key_path(directory), f"{key}\n{secret}\n".encode(), private=True)
-            case _:
-                raise SetupFailed(
-                    f"the API returned no secret for the new key (trace {created.trace}): run this command again"
-                )
-        self._report(f"a key for {name}, in {key_path(directory)}")
+    async def ensure_unit(self, client: FiscalClient, company: Company, outbox: FiscalOutbox, directory: Path) -> None:
+        """Provision the selling organisation (UNIT), and its API key unless `directory` has one.
 
-    async def systems(self, client: FiscalClient, outbox: FiscalOutbox) -> list[str]:
-        """Provision the taxpayer, locations and systems. Needs the UNIT's token.
-
-        Returns the ids of systems that existed at the API but not in `outbox`, which another agent may have used.
+        Needs the GROUP's token. The SIREN in the organisation's metadata identifies it even after a change of name.
         """
-        company = self._company
-        siren = {"tax_id_number": company.siren}
+        name, stored = company.trade_name, outbox.fact(_UNIT)
+        units = [
+            unit
+            for unit in await list_resources(client, "organizations")
+            if unit.text("type") == "UNIT" and not unit.is_retired
+        ]
+        by_siren = [unit for unit in units if unit.get("metadata", SIREN) == company.siren]
+        unlabelled = [unit for unit in units if unit.get("metadata", SIREN) is None]
+        matches = by_siren + [unit for unit in unlabelled if unit.id == stored or unit.text("name") == name]
+        unit = max(matches, key=lambda unit: unit.id == stored, default=None)
+        if stored is not None and (unit is None or unit.id != stored):
+            if outbox.systems():
+                raise SetupFailed("the existing systems belong to another account: check --key. Nothing was changed")
+            key_path(directory).unlink(missing_ok=True)  # It belongs to the organisation of an abandoned attempt.
+        body: JsonObject = {"content": {"name": name}, "metadata": {SIREN: company.siren}}
+        action = "found"
+        if unit is None:
+            content = {"type": "UNIT", "name": name}
+            unit, action = await send(client, "POST", "/organizations", {**body, "content": content}), "new"
+        elif unit.text("name") != name or unit in unlabelled:
+            unit, action = await send(client, "PATCH", f"/organizations/{unit.id}", body), "updated"
+        outbox.keep_fact(_UNIT, unit.id)
+        self._report(f"{action}: organisation {name}")
+        if not key_path(directory).exists():
+            await self._create_key(client, unit.id, key_path(directory))
+
+    async def _create_key(self, client: FiscalClient, unit: str, path: Path) -> None:
+        subject = {"type": "API_KEY", "name": f"tapmesh-{self._venue}-{token_hex(3)}"}
+        created = await send(client, "POST", "/subjects", {"content": subject}, scope=unit)
+        key, secret = created.text("credentials", "key"), created.text("credentials", "secret")
+        if not key or not secret:
+            raise SetupFailed("the API returned no secret for the new key: run this command again")
+        write_new_file(path, f"{key}\n{secret}\n".encode(), private=True)
+        self._report(f"new: API key in {path}")
+
+    async def provision(self, client: FiscalClient, company: Company, outbox: FiscalOutbox) -> None:
+        """Provision the taxpayer, locations and systems, and store the systems. Needs the UNIT's token."""
+        taxpayer = await self._ensure_taxpayer(client, company)
+        outbox.keep_fact(SIREN, company.siren)
+        systems = await list_resources(client, "systems")
+        branches = [
+            location
+            for location in await list_resources(client, "locations")
+            if location.text("type") == "BRANCH" and location.text("taxpayer", "id") == taxpayer
+            if not location.is_retired
+        ]
+        matches = self._match_locations(company.locations, branches, systems)
+        for site, match in zip(company.locations, matches, strict=True):
+            fixed: JsonObject = {"type": "BRANCH", "taxpayer": {"id": taxpayer}}
+            fields: JsonObject = {"name": site.name, "label": site.siret, "address": site.address}
+            location, action = await reconcile(client, "locations", match, fixed, fields)
+            self._report(f"{action}: location {site.name}")
+            for register in site.registers:
+                await self._provision_register(client, outbox, register, location, systems)
+        await declare_version(client, outbox)
+
+    async def _ensure_taxpayer(self, client: FiscalClient, company: Company) -> str:
         french: JsonObject = {
             "type": "FR",
-            **siren,
-            "fiscal_year_date": company.fiscal_year_ends,
-            "credentials": {"type": company.proof},
+            "tax_id_number": company.siren,
+            "fiscal_year_date": company.fiscal_year_starts,
+            "credentials": company.credentials,
         }
-        names: JsonObject = {"legal": company.legal_name, "trade": company.trade_name}
-        content: JsonObject = {"type": "COMPANY", "name": names, "fiscalization": french}
-        taxpayer = await self._find_or_create(
-            client, "taxpayers", f"taxpayer {company.siren}", {"fiscalization": siren}, content
+        names = {"legal": company.legal_name, "trade": company.trade_name}
+        fields: JsonObject = {"name": names, "address": company.address, "fiscalization": french}
+        matches = (
+            taxpayer
+            for taxpayer in await list_resources(client, "taxpayers")
+            if taxpayer.text("fiscalization", "tax_id_number") == company.siren and not taxpayer.is_retired
         )
-        await self._commission(client, "taxpayers", taxpayer)
-        known = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
-        preexisting = list[str]()
-        for site in company.locations:
-            content = {"type": "BRANCH", "name": site.name, "label": site.siret}
-            location = await self._find_or_create(client, "locations", f"location {site.name}", content, content)
-            await self._commission(client, "locations", location)
-            for register in site.registers:
-                if register not in known:
-                    system, is_new = await self.ensure_system(client, register, location.id, 0)
-                    outbox.keep_system(system)
-                    preexisting += [] if is_new else [system.id]
-                outbox.keep_fact(f"location of {register}", location.id)
-        return preexisting
+        taxpayer, action = await reconcile(client, "taxpayers", next(matches, None), {"type": "COMPANY"}, fields)
+        self._report(f"{action}: taxpayer {company.siren}")
+        return taxpayer
 
-    async def ensure_system(
-        self, client: FiscalClient, register: str, location: str, generation: int
-    ) -> tuple[FiscalSystem, bool]:
-        """Return the register's active system of at least `generation`, and True if it was just created."""
-        number = f"{self._venue}-{sha256(register.encode()).hexdigest()[:12]}"
-        candidates = [
-            existing
-            for existing in await self._list(client, "systems")
-            if _producer_number(existing).startswith(f"{number}-")
-        ]
-        generations = {int(_producer_number(existing).rpartition("-")[2]): existing for existing in candidates}
-        generation = max(generation, *generations, 0) if generations else generation
-        resource = generations.get(generation)
-        if resource is not None and resource.state == _DECOMMISSIONED:
-            generation, resource = generation + 1, None
-        is_new = resource is None
-        if resource is None:
-            content: JsonObject = {
-                "type": "FISCAL_DEVICE",
-                "location": {"id": location},
-                "producer": {"type": "MPN", "number": f"{number}-{generation}", "details": {"name": "tapmesh"}},
-                "software": _SOFTWARE,
-            }
-            resource = _parse_resource(await self._request(client, "POST", "/systems", content))
-        await self._commission(client, "systems", resource)
-        self._report(f"{'new' if is_new else 'found'}: system {resource.id} for {register}")
-        response = await self._request(client, "GET", f"/systems/{resource.id}", None)
-        rates = {name: response.content.get(name, []) for name in ("vat_rates", "vat_exemptions")}
-        return FiscalSystem(resource.id, register, generation, json.dumps(rates), Chain(resource.id)), is_new
+    def _match_locations(
+        self, sites: Sequence[Location], branches: Sequence[ApiResource], systems: Sequence[ApiResource]
+    ) -> list[ApiResource | None]:
+        """Pair each site with the most similar branch, so that a changed name or SIRET creates no duplicate.
+
+        A branch that the systems of another event use is never renamed.
+        """
+        hosts = {_producer(system)[0]: system.text("location", "id") for system in systems if not system.is_retired}
+        shared = {location for number, location in hosts.items() if not number.startswith(self._venue)}
+        pairs = []
+        for index, site in enumerate(sites):
+            current = {hosts.get(self._number(register)) for register in site.registers}
+            for branch in branches:
+                same = (branch.text("name") == site.name, branch.text("label") == site.siret)
+                likeness = (all(same), branch.id in current, *same)
+                if all(same) or (any(likeness) and branch.id not in shared):
+                    pairs.append((likeness, index, branch))
+        matches: list[ApiResource | None] = [None] * len(sites)
+        for _, index, branch in sorted(pairs, key=lambda pair: pair[0], reverse=True):
+            if matches[index] is None and branch not in matches:
+                matches[index] = branch
+        return matches
+
+    async def _provision_register(
+        self, client: FiscalClient, outbox: FiscalOutbox, register: str, location: str, systems: Sequence[ApiResource]
+    ) -> None:
+        """Store a system for the register, or refresh the stored one without changing its chain."""
+        outbox.keep_fact(f"location of {register}", location)
+        generations = self._generations(register, systems)
+        stored = (system for system in outbox.systems() if system.register == register and not system.is_decommissioned)
+        active = next(stored, None)
+        if active is None:
+            system = await self._ensure_system(client, register, location, 0, generations)
+            if generations:  # Stored first, because a rerun no longer sees this system as unknown.
+                preexisting = json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]")
+                outbox.keep_fact(PREEXISTING_SYSTEMS, json.dumps(sorted({*preexisting, system.id})))
+            outbox.keep_system(system)
+        elif (remote := generations.get(active.generation)) is None or remote.id != active.id:
+            raise SetupFailed(f"this account has no system {active.id} for {register}: check --api and --key")
+        elif remote.is_retired:
+            self._report(f"DECOMMISSIONED: the system for {register}. Replace it with 'tapmesh fiscal reset'")
+        else:
+            system = await self._ensure_system(client, register, location, 0, {active.generation: remote})
+            outbox.keep_system(replace(active, rates=system.rates))
+
+    async def ensure_system(self, client: FiscalClient, register: str, location: str, generation: int) -> FiscalSystem:
+        """Return the register's newest system if it is active and of at least `generation`, or else create one."""
+        generations = self._generations(register, await list_resources(client, "systems"))
+        return await self._ensure_system(client, register, location, generation, generations)
+
+    async def _ensure_system(
+        self, client: FiscalClient, register: str, location: str, generation: int, generations: dict[int, ApiResource]
+    ) -> FiscalSystem:
+        generation = max([generation, *generations])
+        existing = generations.get(generation)
+        if existing is not None and existing.is_retired:
+            generation, existing = generation + 1, None
+        number = f"{self._number(register)}-{generation}"
+        producer: JsonObject = {"type": "MPN", "number": number, "details": {"name": "tapmesh"}}
+        fixed: JsonObject = {"type": "FISCAL_DEVICE", "producer": producer}
+        fields: JsonObject = {"location": {"id": location}, **_software()}
+        system_id, action = await reconcile(client, "systems", existing, fixed, fields)
+        self._report(f"{action}: system {system_id} for {register}")
+        system = await send(client, "GET", f"/systems/{system_id}")
+        rates = {name: system.get("content", name) or [] for name in ("vat_rates", "vat_exemptions")}
+        return FiscalSystem(system_id, register, generation, json.dumps(rates), Chain(system_id))
 
     async def decommission(self, client: FiscalClient, system: str) -> None:
         """Permanently close a system to new records."""
-        response = await self._request(client, "GET", f"/systems/{system}", None)
-        if response.content.get("state") != _DECOMMISSIONED:
-            await self._request(client, "PATCH", f"/systems/{system}", {"state": _DECOMMISSIONED})
+        if not (await send(client, "GET", f"/systems/{system}")).is_retired:
+            await send(client, "PATCH", f"/systems/{system}", {"content": {"state": DECOMMISSIONED}})
 
-    async def _find_or_create(
-        self, client: FiscalClient, collection: str, label: str, identity: JsonObject, content: JsonObject
-    ) -> ApiResource:
-        """Return the active resource that matches `identity`, or create one from `content`."""
-        for resource in await self._list(client, collection):
-            if resource.state != _DECOMMISSIONED and _contains(resource.fields, identity):
-                self._report(f"found: {label}")
-                return resource
-        created = _parse_resource(await self._request(client, "POST", f"/{collection}", content))
-        self._report(f"new: {label}")
-        return created
+    def _number(self, register: str) -> str:
+        """Return the part of `producer.number` that all of a register's systems share."""
+        return f"{self._venue}-{sha256(register.encode()).hexdigest()[:12]}"
 
-    async def _commission(self, client: FiscalClient, collection: str, resource: ApiResource) -> None:
-        if resource.state != "COMMISSIONED":
-            await self._request(client, "PATCH", f"/{collection}/{resource.id}", {"state": "COMMISSIONED"})
-
-    async def _list(self, client: FiscalClient, collection: str) -> list[ApiResource]:
-        message = ""
-        for attempt in range(_TRIES_MAX):
-            items = await list_collection(client, f"/{collection}")
-            if not isinstance(items, RequestFailure):
-                return [_parse_resource(Answer(200, item)) for item in items]
-            message = items.message
-            await trio.sleep(attempt)
-        raise SetupFailed(f"{message}. Completed steps are kept: run this again")
-
-    async def _request(
-        self, client: FiscalClient, method: str, path: str, content: JsonObject | None, **headers: str
-    ) -> Answer:
-        """Send a request, retrying transient failures under the same idempotency key."""
-        key, message = str(uuid4()), ""
-        for attempt in range(_TRIES_MAX):
-            if content is None:
-                response = await client.get(path)
-            else:
-                response = await client.post(path, content, key, method=method, **headers)
-            message = response.message
-            if isinstance(response, Answer):
-                if response.is_success:
-                    return response
-                if 400 <= response.status < 500 and response.status not in {409, 429}:
-                    break
-            await trio.sleep(attempt)
-        raise SetupFailed(f"{method} {path}: {message}. Completed steps are kept: run this again")
+    def _generations(self, register: str, systems: Sequence[ApiResource]) -> dict[int, ApiResource]:
+        number = self._number(register)
+        producers = zip(map(_producer, systems), systems, strict=True)
+        return {int(suffix): system for (prefix, suffix), system in producers if prefix == number}
 
 
-def _parse_resource(response: Answer) -> ApiResource:
-    content = response.content
-    return ApiResource(str(content.get("id", "")), str(content.get("state", "")), content)
+def _software() -> JsonObject:
+    return {"software": {"name": "tapmesh", "version": VERSION}}
 
 
-def _producer_number(resource: ApiResource) -> str:
-    producer = resource.fields.get("producer")
-    return str(producer.get("number", "")) if isinstance(producer, Mapping) else ""
-
-
-def _contains(actual: object, expected: object) -> bool:
-    """True if `actual` has every field of `expected`, recursively."""
-    if isinstance(expected, Mapping):
-        return isinstance(actual, Mapping) and all(
-            _contains(actual.get(name), value) for name, value in expected.items()
-        )
-    return actual == expected
+def _producer(system: ApiResource) -> tuple[str, str]:
+    """Split `producer.number` into the register's part and the generation."""
+    prefix, _, generation = system.text("producer", "number").rpartition("-")
+    return prefix, generation

@@ -28,12 +28,13 @@ COMPANY: Final = """
 [company]
 legal_name = "Riverside Festival SAS"
 trade_name = "Riverside"
-siren = "123456789"
-fiscal_year_ends = "12-31"
+siren = "123456782"
+address = { number = "12", street = "quai de Saône", postcode = "69002", city = "Lyon" }
 proof = "SELF_ATTESTATION"
 [[location]]
 name = "Main site"
-siret = "12345678900011"
+siret = "12345678200010"
+address = { number = "12", street = "quai de Saône", postcode = "69002", city = "Lyon" }
 registers = ["Bar A"]
 """
 

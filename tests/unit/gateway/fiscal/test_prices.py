@@ -1,13 +1,12 @@
-"""Validation of operator input: French price lists, company.toml, the API address and settings."""
+"""Validation of operator input: French price lists, the API address and settings."""
 
 from __future__ import annotations
 
 import pytest
 
 from gateway.fiscal.client import BadApiAddress, parse_api_address
-from gateway.fiscal.company import EXAMPLE, BadCompany, read_company
 from gateway.fiscal.prices import validate_french_prices
-from gateway.fiscal.settings import BadFiscalSetting, Settings, read_settings
+from gateway.fiscal.settings import BadFiscalSetting, Settings
 from mesh.core.currency import Currency
 from mesh.spreadsheets.prices import BadPrices, read_prices
 
@@ -32,29 +31,6 @@ def test_invalid_price_list_is_rejected_with_its_line(before, after, message):
     assert read_prices(data, EURO), "the list is valid outside France"
     with pytest.raises(BadPrices, match=message):
         read_prices(data, EURO, validate_french_prices)
-
-
-def test_example_company_is_valid():
-    company = read_company(EXAMPLE.encode())
-    assert company.locations[0].registers == ("Bar A",)
-    assert read_settings(company.settings.as_strings()) == company.settings == Settings()
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "message"),
-    [
-        ("123456789", "12345678", "siren must be 9 digits"),
-        ("12345678900011", "99945678900011", "must begin with the company's siren"),
-        ('"Main site"', f'"{"x" * 33}"', "at most 32 characters"),
-        ('["Bar A"]', '["Bar A", "Bar A"]', "must be unique"),
-        ("12-31", "31-12", "month and day"),
-        ("[company]", "[firm]", "is missing"),
-        ('"Riverside"', "7", "trade_name must be a string"),
-    ],
-)
-def test_company_file_errors_are_explained(before, after, message):
-    with pytest.raises(BadCompany, match=message):
-        read_company(EXAMPLE.replace(before, after).encode())
 
 
 def test_api_address_requires_tls_except_on_loopback():

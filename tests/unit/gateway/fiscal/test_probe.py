@@ -1,42 +1,61 @@
-"""Detection of API settings by `tapmesh fiscal probe`."""
+"""Detection of API behaviour by `tapmesh fiscal probe`."""
 
-from __future__ import annotations
-
-from contextlib import aclosing
+import json
 from itertools import product
 
 import pytest
 
-from gateway.fiscal.formats import Base64Alphabet, JsonObject
-from gateway.fiscal.probe import run_probes
-from gateway.fiscal.probe_requests import ProbeResponse
-from gateway.fiscal.replay_hash import HashVariant, replay_hash
-from gateway.fiscal.settings import Settings
+from gateway.fiscal.formats import Base64Alphabet
+from gateway.fiscal.replay_hash import HashVariant
+from gateway.fiscal.settings import ReplayRecord, ResolvedId
+from gateway.fiscal_schema import first_violation
+from tests.fiscal_account import Account
 
 
-class Api:
-    """Accepts only one hash variant and alphabet."""
-
-    def __init__(self, variant: HashVariant, alphabet: Base64Alphabet) -> None:
-        self.reads, self.settings, self.anchors = (variant, alphabet), Settings(), 0
-
-    def intention(self, operation: JsonObject) -> JsonObject:
-        return {"type": "INTENTION", "operation": operation}
-
-    async def renew_anchor(self, question: str) -> None:
-        self.anchors += 1
-
-    async def replay(self, question: str, inner: JsonObject, *, wrong_hash: str = "") -> tuple[ProbeResponse, str]:
-        content = self.intention({"type": "REPLAY", "seed": f"{self.anchors}", "content": inner})
-        digest = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
-        return ProbeResponse((wrong_hash or digest) == replay_hash(content, *self.reads), "said"), digest
+def probe(tmp_path, monkeypatch, **settings):
+    account = Account(tmp_path, monkeypatch, **settings)
+    account.set_up()
+    account.faults = {len(account.requests) + 8: "lost"}
+    return account, account.run("probe", "--answers", tmp_path / "answers.jsonl")
 
 
-@pytest.mark.parametrize(("variant", "alphabet"), list(product(HashVariant, Base64Alphabet)), ids=str)
-async def test_base64_alphabet_is_detected_despite_ambiguous_hashes(
-    variant: HashVariant, alphabet: Base64Alphabet
-) -> None:
-    for _ in range(20):
-        async with aclosing(run_probes(Api(variant, alphabet))) as findings:
-            first = await anext(findings)
-        assert first.setting == f"replay_hash={variant.value} replay_base64={alphabet.value}"
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param({"replay_hash": variant.value, "replay_base64": alphabet.value}, marks=pytest.mark.full)
+        for variant, alphabet in product(HashVariant, Base64Alphabet)
+    ]
+    + [
+        {"replay_hash": "hmac", "replay_base64": "url", "replay_record": reference.value, "resolved_id": field.value}
+        for reference, field in product(ReplayRecord, ResolvedId)
+    ],
+    ids=lambda settings: "-".join(settings.values()),
+)
+def test_settings_are_detected_and_saved(tmp_path, monkeypatch, settings):
+    account, said = probe(tmp_path, monkeypatch, remaining="exact", **settings)
+    assert account.settings().items() >= settings.items()
+    assert "Ask support" not in said, said
+    assert [system.state for system in account.resources("systems")] == ["COMMISSIONED", "DECOMMISSIONED"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "findings"),
+    [
+        (
+            {"sums": "checked", "old_anchor": "refused", "finishes": "when_read"},
+            ["wrong VAT is refused (422", "never does: refused", "two days old: refused"],
+        ),
+        ({"replay_age": "unlimited"}, ["wrong VAT is accepted", "never does: accepted", "two days old: accepted"]),
+    ],
+)
+def test_findings_describe_the_api(tmp_path, monkeypatch, settings, findings):
+    _, said = probe(tmp_path, monkeypatch, **settings)
+    for finding in (*findings, "correct receipt is accepted", "the event is accepted", "an event is refused (405"):
+        assert finding in said
+
+
+def test_only_the_deliberately_invalid_record_violates_the_schema(tmp_path, monkeypatch):
+    probe(tmp_path, monkeypatch)
+    lines = map(json.loads, (tmp_path / "answers.jsonl").read_text("utf-8").splitlines())
+    (invalid,) = (line for line in lines if "type" in line["sent"] and first_violation("record", line["sent"]))
+    assert "place of a refused record" in invalid["question"]

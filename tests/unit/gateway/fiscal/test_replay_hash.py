@@ -76,6 +76,21 @@ HASHES: Final = {
         "XQQMG9cAMWmntVLBbJOCdyuEje3VamshEHwcR0OS6tc=",
         "Wr053hc7ZgW3KBhyMuzp4xCD6wmsW8Nq9Hr29IwSHI4=",
     ),
+    HashVariant.DECODED_SEED_THEN_RECORD: (
+        "wxuMR+VSiUCREtpJZtmE27OfoTyI4NQYppAvMgs4amk=",
+        "dXE4r3uRGYBdiOMfAY/mL+6DB1AKA2Tu9/95gDZbhi4=",
+        "fjz/vEWznXYJ52ppSyezGGieIYXrsQB/EoD73PsT6Ak=",
+    ),
+    HashVariant.HMAC: (
+        "zsyOQt3VPz7g31gw3k+TpFAN7lWqy15PnzK4lfs6qfk=",
+        "GgxS+NbVZ6AJfpCC2ag6y17zmtNskxTmaEN9rBoKubk=",
+        "tZN1hVF6OrJZMkx3xMKrYUO6k/34Bh77QPN5Z51FXfE=",
+    ),
+    HashVariant.RECORD_AND_SEED: (
+        "lrDB+/uea6C36SZbkCOIbB0HUs4qqAgBWzljtqzAFzg=",
+        "f6M7p2R21HcUFtg7N5YjYW/OtujnAlNkAcxhDypEHxc=",
+        "5AZIF3vaExcyfj3GYXS4uKTR29q/Nddq0lZYYk49caI=",
+    ),
 }
 
 
