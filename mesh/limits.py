@@ -136,6 +136,8 @@ STAFF_MAX: Final = 500
 """The staff list must fit in one entry."""
 STAFF_CSV_BYTES_MAX: Final = 256 * 1024
 TILL_NOTE_CHARS_MAX: Final = 64
+SELLER_TEXT_CHARS_MAX: Final = 128
+"""Each of the seller's details on a receipt, such as the address."""
 SALE_LINES_MAX: Final = 128
 SALE_TENDERS_MAX: Final = 16
 """Payments per order."""

@@ -13,6 +13,7 @@ from mesh.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
 from mesh.shell.office.publishing import PublishingRound
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
+from mesh.views.config.seller import SELLER_OPTIONS
 
 _LABELS: Final = {
     "per_tap_cap_minor": "--per-tap-cap",
@@ -28,6 +29,7 @@ _LABELS: Final = {
     "copy_cap_minor": "--copy-cap",
     "fiscal": "--fiscal",
     "card_mac_key": "--allow-ntag",
+    **SELLER_OPTIONS,
 }
 """The option that sets each field. Other fields are shown under their own names."""
 

@@ -17,6 +17,7 @@ from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
+from mesh.commands.seller import describe_seller, seller_changes, seller_options
 from mesh.commands.vouchers import vouchers
 from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
@@ -260,6 +261,7 @@ def starter_command(venue: Path, out: Path) -> None:
     type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
     help="Country whose fiscal API receives every sale. Registers warn, and then stop, if sales go unsent for a day.",
 )
+@seller_options
 def edit(
     venue: Path,
     cap: str | None,
@@ -270,12 +272,14 @@ def edit(
     *,
     allow_ntag: bool,
     newest_rules: bool,
+    **seller: str | None,
 ) -> None:
     """Change the venue configuration.
 
     Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
     """
     with exit_on_error():
+        details = seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {}
         if allow_ntag:
             trio.run(allow_small_chips, venue)
         if newest_rules:
@@ -296,6 +300,7 @@ def edit(
             zones_removed=_zone_names(removed),
             fiscal=fiscal,
             cash_rounding_minor=increment,
+            **details,
         )
         config = trio.run(partial(edit_document, venue, change))
     _print_configuration(config)
@@ -347,6 +352,7 @@ def _print_configuration(config: VenueConfig) -> None:
     echo_lines(_rounding_lines(config))
     if config.fiscal is not None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
+    echo_lines(describe_seller(config))
     if config.rules < RULES_LATEST:
         echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")
     echo_lines(limit_lines(config))

@@ -30,6 +30,7 @@ from mesh.limits import (
     DOCUMENT_CHANGE_OPERATIONS_MAX,
     ENTRY_BODY_BYTES_MAX,
     MONEY_RULES_MAX,
+    SELLER_TEXT_CHARS_MAX,
     VENUE_NAME_CHARS_MAX,
     ZONE_CHARS_MAX,
     ZONES_MAX,
@@ -78,6 +79,10 @@ class ConfigFields:
     card_key_id: bytes | None = None
     fiscal: FiscalCountry | None = None
     cash_rounding_minor: int = NO_ROUNDING
+    seller_name: str | None = None
+    seller_address: str | None = None
+    siret: str | None = None
+    vat_number: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +104,10 @@ class ConfigEdit:
     fiscal: str | None = None
     """A country of :class:`FiscalCountry`, or :data:`NO_FISCAL`."""
     cash_rounding_minor: int | None = None
+    seller_name: str | None = None
+    seller_address: str | None = None
+    siret: str | None = None
+    vat_number: str | None = None
 
 
 class _Field(NamedTuple):
@@ -119,6 +128,10 @@ def _is_venue_name(value: object) -> bool:
     return isinstance(value, str) and 1 <= len(value) <= VENUE_NAME_CHARS_MAX and value.isprintable()
 
 
+def is_seller_text(value: object) -> bool:
+    return isinstance(value, str) and len(value) <= SELLER_TEXT_CHARS_MAX and value.isprintable()
+
+
 _FIELDS: Final[dict[str, _Field]] = {
     "name": _Field(ScalarType.Str, _is_venue_name, required=True),
     "currency": _Field(ScalarType.Str, lambda value: isinstance(value, str) and is_currency_code(value), required=True),
@@ -133,6 +146,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     # Any value is accepted, so that a country added by a later release does not invalidate the configuration.
     "fiscal": _Field(ScalarType.Str, lambda value: True),
     "cash_rounding_minor": _int_field(NO_ROUNDING, INCREMENT_MINOR_MAX),
+    **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
 }
 """The scalar fields, in the order in which a change writes them.
 

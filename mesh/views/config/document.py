@@ -61,6 +61,11 @@ class VenueConfig:
     """The country to whose fiscal API sales are reported; None if there is none, or this release does not know it."""
     cash_rounding_minor: int = NO_ROUNDING
     """The increment to which registers round cash. Earlier releases ignore it."""
+    seller_name: str | None = None
+    seller_address: str | None = None
+    siret: str | None = None
+    vat_number: str | None = None
+    """The seller's details on receipts; None or empty if they are not stated. Earlier releases ignore them."""
 
     @property
     def takes_small_chips(self) -> bool:

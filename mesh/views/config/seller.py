@@ -1,0 +1,39 @@
+"""The seller's details that receipts carry. French law requires all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from mesh.messages import _
+from mesh.views.config.document import VenueConfig
+
+SELLER_OPTIONS: Final = {
+    "seller_name": "--seller-name",
+    "seller_address": "--seller-address",
+    "siret": "--siret",
+    "vat_number": "--vat-number",
+}
+"""The fields of the venue configuration, and the options of `tapmesh venue edit` that set them."""
+
+
+def seller_lines(config: VenueConfig) -> Iterator[str]:
+    """Yield the details that are stated, as translatable lines."""
+    yield from filter(None, (config.seller_name, config.seller_address))
+    if config.siret:
+        yield _("SIRET {number}").format(number=config.siret)
+    if config.vat_number:
+        yield _("VAT number {number}").format(number=config.vat_number)
+
+
+def missing_seller_warning(config: VenueConfig | None) -> str | None:
+    """Return a warning if the venue reports to a fiscal API and its receipts lack required details."""
+    if config is None or config.fiscal is None:
+        return None
+    missing = ", ".join(option for field, option in SELLER_OPTIONS.items() if not getattr(config, field))
+    if not missing:
+        return None
+    return (
+        "receipts lack seller details that French law requires. At the office, run 'tapmesh venue edit' with "
+        f"{missing}, and publish the change"
+    )
