@@ -176,4 +176,7 @@ def check(file: Path, root: Path) -> None:
     with exit_on_error():
         authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
         summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
-    echo(f"{summary.entries} entries verified. {summary.declared} of {summary.sales} sales have an API response")
+    accepted = f"{summary.declared} of {summary.sales} sales have an API response that accepts them"
+    echo(f"{summary.entries} entries verified. {accepted}")
+    if summary.recovered:
+        echo(f"The agent lists {summary.recovered} more as accepted, but lacks their responses, as after a takeover")

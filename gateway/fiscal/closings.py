@@ -6,14 +6,17 @@ The API computes its own closings. These derive from the signed log entries alon
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import tzinfo
+from itertools import groupby
 
 from gateway.fiscal.formats import format_euros, format_percentage, format_timestamp
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
 from mesh.entries.sale import LineKind, SaleBody
+from mesh.views.register.predecessors import PerpetualTotals
 from mesh.views.sales.postings import Posting, sale_postings
 from mesh.views.sales.totals import sum_totals, vat_by_rate
 
@@ -39,11 +42,17 @@ class Signed:
 
 
 @dataclass(slots=True)
-class _PeriodTotals:
+class _Period:
+    """One certificate's sales in a day, month or year."""
+
+    author: DeviceCertificate
+    granularity: int
+    name: str
+    first_ms: int
     numbers: list[int] = field(default_factory=list)
     postings: Counter[Posting] = field(default_factory=Counter)
-    perpetual: int = 0
-    absolute: int = 0
+    own_totals: PerpetualTotals = field(default_factory=PerpetualTotals)
+    """The certificate's totals after the last of these sales."""
 
 
 def sale_rows(
@@ -64,36 +73,54 @@ def sale_rows(
             yield (*receipt, position, product, line.quantity, *prices, rate, *totals, refunded_receipt, entry.id.hex())
 
 
-def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object, ...]]:
-    """Yield a row per register and period. VAT is summed from the receipts, never recomputed."""
-    totals: defaultdict[int, tuple[int, int]] = defaultdict(lambda: (0, 0))
-    periods: dict[tuple[str, int, int, str], _PeriodTotals] = {}
+def closing_rows(
+    sales: Sequence[Signed], zone: tzinfo, *, per_certificate: bool = False
+) -> Iterator[tuple[object, ...]]:
+    """Yield a row per certificate and period. VAT is summed from the receipts, never recomputed.
+
+    Each certificate's sales must be in receipt order. Certificates with one name are one register, and its rows of one
+    period are in the order of their first sales. The perpetual totals run on from row to row, except `per_certificate`,
+    as in archives of format 1.
+    """
+
+    def series(period: _Period) -> tuple[str, int, int]:
+        name, serial = period.author.name, period.author.serial
+        return (name, serial, period.granularity) if per_certificate else (folded_name(name), 0, period.granularity)
+
+    periods = sorted(_sum_periods(sales, zone), key=lambda period: (series(period), period.name, period.first_ms))
+    for _, rows in groupby(periods, series):
+        latest: dict[int, PerpetualTotals] = {}
+        for period in rows:
+            latest[period.author.serial] = period.own_totals
+            yield _closing_row(period, sum(latest.values(), PerpetualTotals()))
+
+
+def _sum_periods(sales: Sequence[Signed], zone: tzinfo) -> Iterable[_Period]:
+    totals: defaultdict[int, PerpetualTotals] = defaultdict(PerpetualTotals)
+    periods: dict[tuple[int, str], _Period] = {}
     for signed in sales:
-        postings = sale_postings(signed.sale)
+        author, time_ms, postings = signed.author, signed.entry.time_ms, sale_postings(signed.sale)
         gross = sum_totals(vat_by_rate(postings).values()).gross_minor
-        perpetual, absolute = totals[signed.author.serial]
-        totals[signed.author.serial] = perpetual, absolute = perpetual + gross, absolute + abs(gross)
+        totals[author.serial] += PerpetualTotals(gross, abs(gross))
         for granularity, chars in enumerate(_PERIOD_PREFIX_CHARS):
-            key = (
-                signed.author.name,
-                signed.author.serial,
-                granularity,
-                format_timestamp(signed.entry.time_ms, zone)[:chars],
-            )
-            period = periods.setdefault(key, _PeriodTotals())
+            name = format_timestamp(time_ms, zone)[:chars]
+            period = periods.setdefault((author.serial, name), _Period(author, granularity, name, time_ms))
             period.numbers.append(signed.sale.number)
             period.postings.update(postings)
-            period.perpetual, period.absolute = perpetual, absolute
-    for (name, serial, _, period_name), period in sorted(periods.items()):
-        rates = vat_by_rate(period.postings)
-        total = sum_totals(rates.values())
-        by_rate = "; ".join(
-            f"{'none' if rate is None else format_percentage(rate)}: {format_euros(lines.without_vat_minor)}"
-            for rate, lines in sorted(rates.items(), key=lambda item: -(item[0] or 0))
-        )
-        yield (
-            *(name, f"{serial:x}", period_name, len(period.numbers), min(period.numbers), max(period.numbers)),
-            format_euros(total.gross_minor),
-            by_rate,
-            *map(format_euros, (total.vat_minor, period.perpetual, period.absolute)),
-        )
+            period.own_totals = totals[author.serial]
+    return periods.values()
+
+
+def _closing_row(period: _Period, perpetual: PerpetualTotals) -> tuple[object, ...]:
+    rates, numbers = vat_by_rate(period.postings), period.numbers
+    total = sum_totals(rates.values())
+    by_rate = "; ".join(
+        f"{'none' if rate is None else format_percentage(rate)}: {format_euros(lines.without_vat_minor)}"
+        for rate, lines in sorted(rates.items(), key=lambda item: -(item[0] or 0))
+    )
+    return (
+        *(period.author.name, f"{period.author.serial:x}", period.name, len(numbers), min(numbers), max(numbers)),
+        format_euros(total.gross_minor),
+        by_rate,
+        *map(format_euros, (total.vat_minor, perpetual.total_minor, perpetual.absolute_minor)),
+    )

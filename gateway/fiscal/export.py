@@ -5,38 +5,44 @@ entries.jsonl       signed log entries of the registers, and of the managers tha
 sales.csv           sale lines, derived from the entries
 closings.csv        daily, monthly and yearly totals per register, derived from the entries
 records.jsonl       fiscal API requests and responses
-left.csv            sales that were never submitted, for the accountant to declare
-about.json          time zone and creation time
+declared.csv        sales that the API accepted, according to the agent
+left.csv            sales that were rejected or never submitted, for the accountant to declare
+about.json          format, time zone and creation time
 ==================  ====================================================================================
 """
 
 from __future__ import annotations
 
+import csv
 import json
 import zipfile
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
 from gateway.fiscal.formats import format_timestamp
-from gateway.fiscal.outbox import FiscalOutbox
+from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
+from gateway.fiscal.phases import RecordAccepted
+from gateway.fiscal.protocol import classify_response
 from gateway.settlement.database import DATABASE_FILE, open_read_only, select
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry, verify_signature
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.core.text import encode_csv
+from mesh.core.text import encode_csv, escape_formula
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 
-_UNSENT_COLUMNS: Final = ("certificate", "receipt", "log", "seq", "given up at")
+_FORMAT: Final = 2
+"""Format 1 had no declared.csv, restarted the perpetual totals with each certificate, and did not escape formulas."""
+_POSITION_COLUMNS: Final = ("certificate", "receipt", "log", "seq")
 _UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 
 
@@ -51,7 +57,9 @@ class ExportSummary:
     entries: int
     sales: int
     declared: int
-    """Sales whose transaction has a response with status 200."""
+    """Sales for which the archive has a response that accepts the transaction."""
+    recovered: int
+    """Other sales that the agent lists as accepted, for example because a takeover found them at the API."""
 
 
 def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int) -> bytes:
@@ -64,22 +72,32 @@ def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: s
         entries = [
             data for number, genesis in logs if _is_exported(genesis) for (data,) in select(db, query, (number,))
         ]
-    unsent = [
-        (f"{sale.serial:x}", sale.receipt, sale.log_id.hex(), sale.seq, format_timestamp(sale.at_ms, ZoneInfo(zone)))
-        for sale in outbox.sales()
-        if not sale.record
-    ]
     columns = ("key", "system", "sent_ms", "tries", "headers", "body", "status", "answer", "trace", "answered_ms")
     requests = [dict(zip(columns, (*row[:5], row[5].decode(), *row[6:]), strict=True)) for row in outbox.requests()]
     buffer = BytesIO()
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as file:
-        file.writestr("about.json", json.dumps({"time_zone": zone, "written_ms": now_ms}))
+        file.writestr("about.json", json.dumps({"format": _FORMAT, "time_zone": zone, "written_ms": now_ms}))
         file.writestr("entries.jsonl", _json_lines({"entry": b64encode(data).decode()} for data in entries))
-        for name, table in _build_tables(_verify_entries(entries, root), zone).items():
+        for name, table in _build_tables(_verify_entries(entries, root), zone, _FORMAT).items():
             file.writestr(name, table)
         file.writestr("records.jsonl", _json_lines(requests))
-        file.writestr("left.csv", _csv(_UNSENT_COLUMNS, unsent))
+        for name, table in _outcome_tables(outbox.sales(), ZoneInfo(zone)).items():
+            file.writestr(name, table)
     return buffer.getvalue()
+
+
+def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[str, bytes]:
+    declared, left = [], []
+    for sale in processed:
+        position = (f"{sale.serial:x}", sale.receipt, sale.log_id.hex(), sale.seq)
+        if sale.record:
+            declared.append((*position, escape_formula(sale.record)))
+        else:
+            left.append((*position, format_timestamp(sale.at_ms, zone)))
+    return {
+        "declared.csv": _csv((*_POSITION_COLUMNS, "record"), declared),
+        "left.csv": _csv((*_POSITION_COLUMNS, "given up at"), left),
+    }
 
 
 def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
@@ -88,18 +106,34 @@ def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
         with zipfile.ZipFile(BytesIO(data)) as file:
             if sum(member.file_size for member in file.infolist()) > _UNPACKED_BYTES_MAX:
                 raise BadExport("the unpacked archive would be too large for an export")
-            zone = json.loads(file.read("about.json"))["time_zone"]
+            about = {"format": 1} | json.loads(file.read("about.json"))
+            if about["format"] not in {1, _FORMAT}:
+                raise BadExport("the archive has an unknown format: check it with a newer version of tapmesh")
             entries = [b64decode(json.loads(line)["entry"]) for line in file.read("entries.jsonl").splitlines()]
             verified = _verify_entries(entries, root)
-            for name, table in _build_tables(verified, zone).items():
+            for name, table in _build_tables(verified, about["time_zone"], about["format"]).items():
                 if file.read(name) != table:
                     raise BadExport(f"{name} does not match the signed entries: somebody changed it")
-            records = [json.loads(line) for line in file.read("records.jsonl").splitlines()]
-    except (zipfile.BadZipFile, KeyError, TypeError, ValueError, EOFError) as error:
+            accepted = _accepted_sources(map(json.loads, file.read("records.jsonl").splitlines()))
+            listed = "" if about["format"] == 1 else file.read("declared.csv").decode("utf-8-sig")
+            known = {f"{row['log']}/{row['seq']}/1" for row in csv.DictReader(listed.splitlines())}
+    except (zipfile.BadZipFile, csv.Error, KeyError, TypeError, ValueError, EOFError) as error:
         raise BadExport(f"this is not a complete archive from 'tapmesh fiscal export': {error}") from error
-    accepted_keys = {json.loads(record["body"])["metadata"]["entry"] for record in records if record["status"] == 200}
-    declared = sum(f"{signed.entry.log_id.hex()}/{signed.entry.seq}/1" in accepted_keys for signed in verified.sales)
-    return ExportSummary(len(entries), len(verified.sales), declared)
+    sources = {f"{signed.entry.log_id.hex()}/{signed.entry.seq}/1" for signed in verified.sales}
+    return ExportSummary(len(entries), len(sources), len(sources & accepted), len((sources & known) - accepted))
+
+
+def _accepted_sources(records: Iterable[Mapping[str, Any]]) -> set[str]:
+    """Return the `metadata.entry` of each request that the API accepted, and did not reject afterwards."""
+    accepted = set[str]()
+    for record in records:
+        metadata = json.loads(record["body"])["metadata"]
+        outcome = record["status"] and classify_response(record["status"], json.loads(record["answer"]))
+        if "rejected" in metadata:  # The event that replaces a rejected record.
+            accepted.discard(metadata["entry"])
+        elif isinstance(outcome, RecordAccepted):
+            accepted.add(metadata["entry"])
+    return accepted
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,11 +181,14 @@ def _collect_entry(verified: _VerifiedSales, genesis: Genesis, entry: Entry, see
         verified.names.update({(prices.digest, product.number): product.name for product in prices.products})
 
 
-def _build_tables(verified: _VerifiedSales, zone: str) -> dict[str, bytes]:
-    time_zone = ZoneInfo(zone)
+def _build_tables(verified: _VerifiedSales, zone: str, archive_format: int) -> dict[str, bytes]:
+    escape = str if archive_format == 1 else escape_formula
+    names = {key: escape(name) for key, name in verified.names.items()}
+    sales = sale_rows(verified.sales, names, ZoneInfo(zone))
+    closings = closing_rows(verified.sales, ZoneInfo(zone), per_certificate=archive_format == 1)
     return {
-        "sales.csv": _csv(SALE_COLUMNS, sale_rows(verified.sales, verified.names, time_zone)),
-        "closings.csv": _csv(CLOSING_COLUMNS, closing_rows(verified.sales, time_zone)),
+        name: _csv(columns, ((escape(str(register)), *cells) for register, *cells in rows))
+        for name, columns, rows in (("sales.csv", SALE_COLUMNS, sales), ("closings.csv", CLOSING_COLUMNS, closings))
     }
 
 

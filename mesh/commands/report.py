@@ -213,7 +213,7 @@ def _rate_label(group: SalesGroup) -> str:
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
     register, names = journal.register, logs.cashiers
     return z_report.ReportHeading(
-        register.name, _format_minute, lambda number: names.get(number, ""), register.receipt_id
+        register.name, _format_minute, lambda number: names.get(number, ""), register.receipt_id, journal.carried
     )
 
 

@@ -25,6 +25,7 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.lists.staff import cashier_names
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.day import BusinessDay, days_of_shifts
+from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
 from mesh.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
 from mesh.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.views.sales.log_order import money_logs
@@ -60,6 +61,8 @@ class RegisterJournal:
     """Entries that are known to exist and are not here."""
     invalid: int
     """Entries after a fork or a revocation cutoff, and entries that fail validation."""
+    carried: PerpetualTotals | None = None
+    """The totals of earlier registers with its name; None for the first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +91,7 @@ class _ReadableLog:
 def read_journals(directory: Path, name: str | None, hour_of: Callable[[int], str] = str) -> RegisterJournals:
     """Read the journal of every register called `name`, or of the device in `directory` if `name` is None.
 
-    `hour_of` formats Unix time in milliseconds as a date and hour. Other registers' money logs are not read.
+    `hour_of` formats Unix time in milliseconds as a date and hour. Money logs under other names are not read.
     """
     inspector = inspect_directory(directory)
     own = inspector.own_certificate()
@@ -109,9 +112,17 @@ def read_journals(directory: Path, name: str | None, hour_of: Callable[[int], st
         logs = [log for log in readable if log.genesis.certificate.serial == register.serial]
         entries = _TrustedEntries(inspector, logs, inspector.trust([log.inspected for log in logs], evidence))
         days = tuple(_reported_days(register, entries, name_of, hour_of))
-        journals.append(RegisterJournal(register, days, entries.missing, entries.invalid))
+        earlier = [_latest_totals(inspector, logs) for logs in predecessor_logs(register, readable)]
+        carried = carried_totals(register, earlier)
+        journals.append(RegisterJournal(register, days, entries.missing, entries.invalid, carried))
     problems = tuple(dict.fromkeys(inspector.problems))
     return RegisterJournals(tuple(journals), document.currency, cashier_names(views.staff.known()), problems)
+
+
+def _latest_totals(inspector: StoreInspector, logs: Sequence[_ReadableLog]) -> PerpetualTotals:
+    stored = (_entries_by_seq(inspector, log) for log in reversed(money_logs(logs)))
+    newest_first = (entries[seq] for entries in stored for seq in sorted(entries, reverse=True))
+    return latest_totals(newest_first, {log.log_id: log.genesis for log in logs}, inspector.root)
 
 
 def _is_bulk_acknowledgements(log: _ReadableLog) -> bool:

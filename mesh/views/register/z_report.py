@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, astuple, dataclass
 from typing import Final
 
 from mesh.core.currency import Currency
@@ -14,6 +14,7 @@ from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import DiscountReason
 from mesh.messages import _
 from mesh.views.register.day import BusinessDay, CashierTotal, VatTotal
+from mesh.views.register.predecessors import PerpetualTotals
 from mesh.views.register.sales import amount_cells, format_plain_amount
 from mesh.views.sales.totals import SalesTotal
 
@@ -30,7 +31,7 @@ DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class ReportHeading:
-    """The register's name, and formatters for times and cashiers."""
+    """The register's name and history, and formatters for times and cashiers."""
 
     register: str
     clock: Callable[[int], str]
@@ -39,6 +40,8 @@ class ReportHeading:
     """Returns the name for a cashier number, or ""."""
     receipt_id: Callable[[int], str] = str
     """Returns the printed identifier of a receipt number."""
+    carried: PerpetualTotals | None = None
+    """The totals of earlier registers with this name, which the perpetual totals include; None for the first."""
 
 
 def z_report_lines(
@@ -167,11 +170,13 @@ class _Sections:
             yield self._amount(_("Opening difference"), drawer.opening_difference_minor)
 
     def running_totals(self) -> Iterator[str]:
-        day, translate, money = self.day, self.translate, self._money
-        if day.drawer.counted_minor is not None:
-            yield _row(translate(_("TOTAL SINCE THE FIRST")), "", translate(_("absolute")))
-            yield _row(" " + translate(_("before")), money(day.total_before_minor), money(day.absolute_before_minor))
-            yield _row(" " + translate(_("after")), money(day.closing.total_minor), money(day.closing.absolute_minor))
+        if self.day.drawer.counted_minor is None:
+            return
+        yield _row(self.translate(_("TOTAL SINCE THE FIRST")), "", self.translate(_("absolute")))
+        rows = zip((_("before"), _("after")), _perpetual_totals(self.day, self.heading), strict=True)
+        for label, totals in (*rows, (_("Of which replaced registers, as known here"), self.heading.carried)):
+            if totals is not None:
+                yield _row(" " + self.translate(label), *map(self._money, astuple(totals)))
 
     def _money(self, amount_minor: int) -> str:
         return format_plain_amount(amount_minor, self.currency)
@@ -182,6 +187,15 @@ class _Sections:
     def _amounts(self, *rows: tuple[str, int], indent: str = " ") -> list[str]:
         """Format the rows whose amount is not zero."""
         return [self._amount(label, amount_minor, indent) for label, amount_minor in rows if amount_minor]
+
+
+def _perpetual_totals(day: BusinessDay, heading: ReportHeading) -> tuple[PerpetualTotals, PerpetualTotals]:
+    """Return the totals before and after the day."""
+    carried = heading.carried or PerpetualTotals()
+    return (
+        carried + PerpetualTotals(day.total_before_minor, day.absolute_before_minor),
+        carried + PerpetualTotals(day.closing.total_minor, day.closing.absolute_minor),
+    )
 
 
 def _row(name: str, *columns: str) -> str:
@@ -251,8 +265,8 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         },
         "cashiers": _cashier_fields(day, heading),
         "drawer": _drawer_fields(day),
-        "total_minor": day.closing.total_minor,
-        "absolute_minor": day.closing.absolute_minor,
+        **asdict(_perpetual_totals(day, heading)[1]),
+        "carried": None if heading.carried is None else asdict(heading.carried),
     }
 
 

@@ -1,5 +1,6 @@
 """Compares the independent program, the fiscal closings and the events for backends with the tally."""
 
+from collections import defaultdict
 from datetime import UTC, datetime
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, Signed, closing_rows
@@ -57,13 +58,15 @@ def check_fiscal_closings(outcome):
     zone = datetime.fromtimestamp(OPENING_MS / 1000, UTC).astimezone().tzinfo
     rows = [dict(zip(CLOSING_COLUMNS, row, strict=True)) for row in closing_rows(sales, zone)]
     assert sum(row["receipts"] for row in rows) == 3 * len(outcome.tally.receipts), "a day, a month and a year each"
+    perpetual = defaultdict(list)
     for row in rows:
         register = outcome.tally.where(register=int(row["certificate"], 16))
         tally = Tally(record for record in register.records if record.tags.hour.startswith(row["period"]))
         numbers = [receipt.number for receipt in tally.receipts]
         assert (row["receipts"], row["first"], row["last"]) == (len(numbers), numbers[0], numbers[-1])
         assert (cents(row["with VAT"]), cents(row["VAT"])) == (tally.total, tally.vat)
-        so_far = [receipt.total for receipt in register.receipts[: numbers[-1]]]
+        so_far = perpetual[row["register"], len(row["period"])]
+        so_far += [receipt.total for receipt in tally.receipts]
         assert cents(row["perpetual total"]) == sum(so_far)
         assert cents(row["perpetual total of absolute amounts"]) == sum(map(abs, so_far))
         parts = (part.split(": ") for part in row["net by VAT %"].split("; "))

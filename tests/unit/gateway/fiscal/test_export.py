@@ -1,0 +1,142 @@
+"""The archive for the tax office: perpetual totals, and the sales that count as declared."""
+
+import csv
+import json
+import zipfile
+from contextlib import closing
+from io import BytesIO
+
+import pytest
+
+from gateway.fiscal.export import BadExport, build_export, check_export
+from gateway.fiscal.outbox import ProcessedSale, open_outbox
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import OfferedBatch
+from mesh.core.kinds import Kind, Role
+from mesh.entries.sale import Order, SaleBody
+from tests.factory import NOON_MS, LogWriter, Venue
+from tests.programs import run_ok
+from tests.register_log import cash, line
+from tests.released import unpack
+from tests.system.commands import TAPMESH
+
+DAY_MS = 86_400_000
+ACCEPTED = {"content": {"id": "r", "state": "COMPLETED", "journal": {"signature": "s"}}}
+REJECTED = {"content": {**ACCEPTED["content"], "state": "REJECTED"}}
+
+
+class Books:
+    def __init__(self, directory):
+        self.directory, self.venue, self.logs = directory, Venue(), []
+
+    def register(self, name):
+        self.logs.append(LogWriter(self.venue.device(name, Role.READER)))
+        return self.logs[-1]
+
+    def sell(self, log, amount, after_ms=0):
+        number = log.head_seq + 1
+        sale = SaleBody(number, number.to_bytes(16), Order(b"", 0, 0, 0, (line(amount, 2000),)), (cash(amount),))
+        log.time_ms = NOON_MS + after_ms
+        log.append(Kind.SALE, sale.encode())
+
+    def export(self, processed=()):
+        with closing(SqliteLedger(self.directory / DATABASE_FILE, self.venue.root)) as ledger:
+            for log in self.logs:
+                ledger.accept([OfferedBatch(*item) for item in log.runs()])
+        with open_outbox(self.directory) as outbox:
+            outbox.save_sales(processed)
+            return build_export(self.directory, self.venue.root, outbox, "Europe/Paris", NOON_MS)
+
+
+@pytest.fixture
+def books(tmp_path):
+    return Books(tmp_path)
+
+
+def table(archive, name):
+    with zipfile.ZipFile(BytesIO(archive)) as file:
+        return list(csv.DictReader(file.read(name).decode("utf-8-sig").splitlines()))
+
+
+def with_file(archive, name, text):
+    buffer = BytesIO()
+    with zipfile.ZipFile(BytesIO(archive)) as old, zipfile.ZipFile(buffer, "w") as new:
+        for member in old.namelist():
+            new.writestr(member, text if member == name else old.read(member))
+    return buffer.getvalue()
+
+
+def request(log, seq, status, answer, step=1, **metadata):
+    body = json.dumps({"metadata": {"entry": f"{log.log_id.hex()}/{seq}/{step}", **metadata}})
+    return json.dumps({"body": body, "status": status, "answer": status and json.dumps(answer)})
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["enrolled in order", "enrolled in reverse"])
+def test_perpetual_totals_run_on_across_certificates(books, order):
+    old, new = [books.register("Bar A"), books.register("bar a")][::order]
+    for log, amount, after_ms in ((old, 1200, 0), (old, 500, DAY_MS), (new, 700, DAY_MS + 1), (old, -200, DAY_MS + 2)):
+        books.sell(log, amount, after_ms)
+    books.sell(new, 100, 2 * DAY_MS)
+    books.sell(books.register("Bar B"), 900)
+    archive = books.export()
+    assert [list(row.values())[-2:] for row in table(archive, "closings.csv")] == [
+        *(["12.00", "12.00"], ["15.00", "19.00"], ["22.00", "26.00"], ["23.00", "27.00"]),  # Three days.
+        *(["15.00", "19.00"], ["23.00", "27.00"]) * 2,  # The month and the year.
+        *(["9.00", "9.00"],) * 3,
+    ]
+    assert check_export(archive, books.venue.root).sales == 6
+
+
+@pytest.mark.full
+def test_archive_of_a_released_version_still_passes(tmp_path):
+    books = Books(tmp_path / "books")
+    books.venue.device("books", Role.SETTLEMENT).write_directory(books.directory)
+    for _ in range(2):
+        books.sell(books.register("=Bar"), 1200)
+    books.export()
+    old = tmp_path / "old.zip"
+    run_ok(TAPMESH, "fiscal", "export", old, "--dir", books.directory, tree=unpack("68aeeda", tmp_path / "release"))
+    assert {row["perpetual total"] for row in table(old.read_bytes(), "closings.csv")} == {"12.00"}
+    assert check_export(old.read_bytes(), books.venue.root).sales == 2
+
+
+def test_only_accepted_transactions_count_as_declared(books):
+    log = books.register("Bar A")
+    for _ in range(9):
+        books.sell(log, 100)
+    requests = [
+        request(log, 1, 200, ACCEPTED),
+        request(log, 2, 200, REJECTED),
+        request(log, 3, 400, {"content": {"code": "E_BAD_REQUEST"}}),
+        request(log, 3, 200, ACCEPTED, rejected="400"),
+        request(log, 4, 200, ACCEPTED, step=0),
+        request(log, 5, 200, None),  # A captive portal's page.
+        request(log, 6, None, None),
+        *(request(log, 7, 200, ACCEPTED), request(log, 7, 200, ACCEPTED, rejected="FAILED later")),
+        *(request(log, 8, 200, ACCEPTED, rejected="400"), request(log, 8, 200, ACCEPTED)),
+    ]
+    known = [ProcessedSale(bytes([seq]), 1, log.log_id, seq, seq, "system", "record", 0) for seq in (1, 8, 9)]
+    summary = check_export(with_file(books.export(known), "records.jsonl", "\n".join(requests)), books.venue.root)
+    assert (summary.sales, summary.declared, summary.recovered) == (9, 2, 1)
+
+
+def test_register_name_is_not_a_formula(books):
+    books.sell(books.register("=Bar"), -100)
+    archive = books.export()
+    for name in ("sales.csv", "closings.csv"):
+        assert {(row["register"], row["with VAT"]) for row in table(archive, name)} == {("'=Bar", "-1.00")}
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "error"),
+    [
+        ("about.json", '{"format": 3, "time_zone": "UTC"}', "unknown format"),
+        ("about.json", "[]", "not a complete archive"),
+        ("records.jsonl", '{"body": "{}"}', "not a complete archive"),
+        ("declared.csv", "a\nb", "not a complete archive"),
+    ],
+)
+def test_malformed_archive_is_refused(books, name, text, error):
+    with pytest.raises(BadExport, match=error):
+        check_export(with_file(books.export(), name, text), books.venue.root)
