@@ -26,6 +26,8 @@ class LogFlag(IntFlag):
     """The process that opened the log understands acknowledgement batches."""
     ACKNOWLEDGEMENTS = 2
     """The log contains only settlement acknowledgements."""
+    RECORDS_PRINTS = 4
+    """The process that opened this money log writes a PRINT entry for each receipt that it prints."""
 
 
 def flagged_nonce(flags: LogFlag, random_nonce: bytes) -> bytes:

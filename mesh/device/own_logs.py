@@ -46,6 +46,8 @@ class OpenLogs:
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
+        self.money_flags = LogFlag(0)
+        """Further flags for the money logs that are opened from now on."""
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
         self._signer = signer
@@ -64,8 +66,13 @@ class OpenLogs:
         log_ids = [head.log_id for head in known]
         # Sign again if a log was opened since: two logs that do not name each other look like two machines.
         if slot not in self._prepared or self._prepared[slot][0] != log_ids:
-            body = _genesis_body(self._certificate, random_bytes(NONCE_BYTES), slot, known)
+            body = self._genesis_body(random_bytes(NONCE_BYTES), slot, known)
             self._prepared[slot] = log_ids, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
+
+    def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
+        lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, LogFlag.ACKNOWLEDGEMENTS)
+        flags |= LogFlag.READS_ACK_BATCHES | (self.money_flags if lane is Lane.MONEY else 0)
+        return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce), lane, known)
 
     def sign(
         self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
@@ -114,11 +121,3 @@ class OpenLogs:
             self.heads[slot] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
             if batch.first_seq == 0:
                 self._geneses[slot] = KnownHead(batch.log_id, 0, batch.ids[0])
-
-
-def _genesis_body(certificate: bytes, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
-    if isinstance(slot, Lane):
-        lane, flags = slot, LogFlag.READS_ACK_BATCHES
-    else:
-        lane, flags = Lane.CONTROL, LogFlag.READS_ACK_BATCHES | LogFlag.ACKNOWLEDGEMENTS
-    return encode_genesis(certificate, flagged_nonce(flags, random_nonce), lane, known)

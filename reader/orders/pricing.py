@@ -22,6 +22,7 @@ from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
 from mesh.messages import _, message_of
 from mesh.views.lists.catalogue import CatalogueView
+from mesh.views.register.open_product import open_product
 from mesh.views.register.vat import net_amounts
 from reader.orders.order import summarise
 
@@ -104,6 +105,13 @@ def parse_order(
     if catalogue is None:
         raise LocalError(_("there is no price list here: type sale and an amount"))
     return _price_items([part.strip() for part in rest.split(",") if part.strip()], catalogue, currency, minute)
+
+
+def price_open_amount(amount_minor: int, catalogue: Catalogue | None) -> PricedOrder | None:
+    """Price a typed amount as one unit of the open product, which gives it VAT. Return None if there is none."""
+    if catalogue is None or (product := open_product(catalogue)) is None:
+        return None
+    return PricedOrder(catalogue.digest, ((replace(product, price_minor=amount_minor, hours=()), 1),))
 
 
 def _price_items(parts: list[str], catalogue: Catalogue, currency: Currency | None, minute: int) -> PricedOrder:

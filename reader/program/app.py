@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import SELLING, Operation, Role
+from mesh.core.log_flags import LogFlag
 from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
@@ -19,8 +20,10 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.service.catch_up import CatchUpReporter
 from mesh.shell.service.notice_text import author_name
 from mesh.shell.service.program import Program
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.output import Output
+from mesh.views.config.seller import missing_seller_warning
 from reader.chips.profile import Antenna
 from reader.display.panel_parts import Choice
 from reader.display.translation import ENGLISH, Translator
@@ -83,6 +86,7 @@ async def serve(
     device, is_online = program.device, partial(_is_online, program)
     venue = VenueViews(device.views, partial(author_name, device), device.surroundings.monotonic_us, is_online)
     device.heard = venue.on_batch_received
+    await device.with_pen(lambda writer: writer.flag_money_logs(LogFlag.RECORDS_PRINTS))
     await announce_rules_version(device)
     await announce_opening(device)
     journal = await open_journal(device)
@@ -99,6 +103,7 @@ async def serve(
             app.start_background_tasks(nursery)
             nursery.start_soon(app.tap_loop.run, receive)
             report_stale_orders(stale_orders, app.displays.show_rejection, device.alerts)
+            _report_missing_seller(program)
             await app.read_console(is_full_screen=screens.fills_terminal)
             nursery.cancel_scope.cancel()
     await _shut_down(program, app.tap_loop.machine)
@@ -207,6 +212,18 @@ class _ReaderApp:
                     self._console.show_help(self._choices, self.tap_loop.machine)
                 case _:
                     await self._input.handle_line(line)
+
+
+def _report_missing_seller(program: Program) -> None:
+    """Warn if receipts lack required seller details: on the console now, and in `tapmesh status` while they do."""
+
+    def alerts() -> list[Alert]:
+        warning = missing_seller_warning(program.device.venue.document())
+        return [] if warning is None else [Alert("seller", warning)]
+
+    program.device.alerts.add_source(alerts)
+    for alert in alerts():
+        program.emit("note", f"WARNING: {alert.text}", text=alert.text)
 
 
 def _is_online(program: Program) -> bool:

@@ -16,14 +16,14 @@ identifier, so that a receipt of its predecessor cannot refund one of its sales.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import NONCE_BYTES, OrderLine, SaleBody
+from mesh.entries.sale import NONCE_BYTES
 from mesh.entries.till import TillAction
 from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
@@ -37,10 +37,14 @@ from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.drawer import Drawer, RegisterError
-from reader.register.escpos import encode_receipt
-from reader.register.own_sales import RecordedSale, find_receipt_number, find_sale, read_history, scan_own_entries
+from reader.register.own_sales import (
+    read_carried_totals,
+    read_history,
+    scan_own_entries,
+)
 from reader.register.print_queue import PrintQueue
-from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
+from reader.register.receipt import Translate
+from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.refund_selection import RefundRequest, build_refund
 from reader.register.sightings import Sightings
 from reader.tap.commands import RefundOrder
@@ -79,6 +83,7 @@ class Register:
         self, device: Device, drawer: Drawer, currency: Callable[[], Currency], print_queue: PrintQueue | None
     ) -> None:
         self._device, self.drawer, self._currency, self._print_queue = device, drawer, currency, print_queue
+        self._issuer = ReceiptIssuer(device, currency, print_queue)
         self.sightings = Sightings(device)
         self.translate: Translate = str
         """Translation for displayed and printed receipts and reports. Standard output stays English."""
@@ -123,9 +128,9 @@ class Register:
             case ["take", "out", *rest]:
                 return await self._move_cash(TillAction.TAKE_OUT, "take out 50 ice", rest)
             case ["count", *amount]:
-                return self._report(await self.drawer.close(self._amount(" ".join(amount), "count 82.50")))
+                return await self._report(partial(self.drawer.close, self._amount(" ".join(amount), "count 82.50")))
             case ["report"]:
-                return self._report(await self.drawer.day())
+                return await self._report(self.drawer.day)
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
                 return await self._receipt(number, prints=verb == "print")
@@ -174,11 +179,13 @@ class Register:
     def _money(self, minor: int) -> str:
         return self._currency().format(minor)
 
-    def _report(self, day: BusinessDay) -> RegisterReply:
+    async def _report(self, get_day: Callable[[], Awaitable[BusinessDay]]) -> RegisterReply:
+        carried = await read_carried_totals(self._device)  # First, so that no error can follow the close of a day.
+        day = await get_day()
         names = cashier_names(self._device.views.staff.known())
         register = self._device.certificate
         heading = z_report.ReportHeading(
-            register.name, format_local_time, lambda number: names.get(number, ""), register.receipt_id
+            register.name, format_local_time, lambda number: names.get(number, ""), register.receipt_id, carried
         )
         text, translated = (
             "\n".join(z_report.z_report_lines(day, heading, self._currency(), translate))
@@ -201,57 +208,25 @@ class Register:
         return int(match["number"])
 
     async def _receipt(self, number: int, *, prints: bool) -> RegisterReply:
-        recorded = await self._find_sale(number)
-        sale, receipt_id = recorded.sale, self._device.certificate.receipt_id(recorded.sale.number)
-        corrects = await scan_own_entries(self._device, partial(find_receipt_number, sale.about)) if sale.about else 0
-        english, translated = (self._receipt_of(recorded, corrects, translate) for translate in (str, self.translate))
+        recorded = await self._issuer.find_sale(number)
+        english, translated = [await self._issuer.build(recorded, translate) for translate in (str, self.translate)]
         status = ""
         if prints:
-            if self._print_queue is None:
-                raise RegisterError(_("no printer is set up here: the guest can take the receipt from the screen"))
-            self._print_queue.print(encode_receipt(translated))
-            status = _("It is being printed.")
-        code = qr_svg(translated.qr_text(), error="l")
+            copy = self._issuer.print(recorded, translated, self.cashier)
+            english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("It is being printed.")
+        receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
         title = _("RECEIPT {number}").format(number=receipt_id)
         panel = Panel(Light.PLAIN, title, "", _("Scan it to take it with you."), status, qr=code)
         text = english.text(_COLUMNS) + (f"\n{status}" if status else "")
-        fields: dict[str, Json] = {"receipt": sale.number, "receipt_id": receipt_id, "text": english.text(_COLUMNS)}
+        fields: dict[str, Json] = {"receipt": english.number, "receipt_id": receipt_id, "text": english.text(_COLUMNS)}
         return RegisterReply("receipt", text, panel, SHEET_S, fields)
 
-    def _receipt_of(self, recorded: RecordedSale, corrects: int, translate: Translate) -> CustomerReceipt:
-        entry, sale, certificate = recorded.entry, recorded.sale, self._device.certificate
-        document, register = self._device.venue.document(), certificate.name
-        # A stall's venue and register have the same name, which is printed once.
-        seller = "" if document is None or document.name == register else document.name
-        if self._device.identity.root.is_test:
-            seller = translate(_("TEST EVENT")) + f" {seller}"  # It must not pass for proof of purchase.
-        sold_at, name_of = format_local_time(entry.time_ms), partial(self._name_of, sale)
-        heading = ReceiptHeading(seller, register, sold_at, entry.id, receipt_id=certificate.receipt_id)
-        return build_receipt(
-            sale, heading, name_of, self._currency(), corrects, translate, rounding_minor=recorded.rounding_minor
-        )
-
-    def _name_of(self, sale: SaleBody, line: OrderLine) -> str:
-        """Return the product's name in the sale's own price list; empty for a typed amount."""
-        catalogue = self._device.views.catalogue.named(sale.order.catalogue.hex()) if sale.order.catalogue else None
-        product = None if catalogue is None else catalogue.product(line.product)
-        return "" if product is None else product.name
-
-    async def _find_sale(self, number: int) -> RecordedSale:
-        found = await scan_own_entries(self._device, partial(find_sale, number))
-        if found is None and number:
-            text = _("receipt {number} is not one of this register's. Nothing was changed")
-            raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
-        if found is None:
-            raise RegisterError(_("nothing was sold here yet. Nothing was changed"))
-        return found
-
     async def _refund(self, number: int, selection: str) -> RefundOrder:
-        sale, runtime = (await self._find_sale(number)).sale, self._device.surroundings
+        sale, runtime = (await self._issuer.find_sale(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
         request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms())
-        return RefundOrder(build_refund(history, request, partial(self._name_of, sale)))
+        return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))
 
 
 def minute_now() -> int:

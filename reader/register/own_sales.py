@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, TypeVar
 
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.receipt_print import decode_print
 from mesh.entries.sale import Order, SaleBody, decode_sale, open_amount_line
 from mesh.entries.supplement import decode_supplement
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
@@ -16,6 +18,8 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.replication.frontier import LogState, Segment
 from mesh.shell.devices.device import Device
+from mesh.shell.storage.store import BatchStore
+from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
 from mesh.views.sales.log_order import money_logs
 from reader.orders.intent import SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
@@ -34,6 +38,19 @@ async def scan_own_entries(device: Device, work: Callable[[Iterator[Entry]], _Re
     return await device.read_store(logs[0].log_id, lambda store: work(newest_first(logs, store.read_entries)))
 
 
+async def read_carried_totals(device: Device) -> PerpetualTotals | None:
+    """Return the totals of the earlier registers with this device's name, from their logs that are stored here."""
+
+    def read(logs: Sequence[LogState], store: BatchStore) -> PerpetualTotals:
+        geneses = {log.log_id: log.genesis for log in logs}
+        return latest_totals(newest_first(logs, store.read_entries), geneses, device.root)
+
+    stored = (log for log in device.node.frontier.logs.values() if log.height is not None)
+    predecessors = predecessor_logs(device.certificate, stored)
+    totals = [await device.read_store(logs[0].log_id, partial(read, logs)) for logs in predecessors]
+    return carried_totals(device.certificate, totals)
+
+
 def newest_first(logs: Iterable[LogState], read: Callable[[bytes, Segment], list[bytes]]) -> Iterator[Entry]:
     """Yield the entries of the money logs among `logs`, backwards."""
     for log in reversed(money_logs(logs)):
@@ -49,6 +66,8 @@ class RecordedSale:
     sale: SaleBody
     rounding_minor: int
     """The cash that the drawer gained by rounding."""
+    prints: int
+    """The number of its last recorded print plus one; 0 if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,14 +81,17 @@ class SaleHistory:
 
 def find_sale(number: int, entries: Iterator[Entry]) -> RecordedSale | None:
     """Find the sale with this receipt number, or the latest sale for 0, in money entries given newest first."""
+    prints: dict[bytes, int] = {}
     for entry in entries:
-        if entry.kind == Kind.SALE:
+        if entry.kind == Kind.PRINT:
+            printed = decode_print(entry.body)
+            prints.setdefault(printed.sale, printed.copy + 1)
+        elif entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             if number in {0, sale.number}:
                 supplement = take_supplement(entry, entries)
-                return RecordedSale(
-                    entry, sale, 0 if supplement is None else decode_supplement(supplement.body).rounding_minor
-                )
+                rounding_minor = 0 if supplement is None else decode_supplement(supplement.body).rounding_minor
+                return RecordedSale(entry, sale, rounding_minor, prints.get(sale.nonce, 0))
             if sale.number < number:
                 break
     return None

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 import trio
 
+from mesh.errors import LocalError
 from mesh.messages import _
 from reader.payments.table import HANDLERS
 from reader.register.escpos import encode_drawer_kick
@@ -17,6 +19,15 @@ from reader.tap.events import OrderSettled, Screen
 JOBS_MAX: Final = 8
 
 
+@dataclass(frozen=True, slots=True)
+class ReceiptJob:
+    receipt: int
+    copy: int
+    """The expected copy number. It turns out lower if an earlier job for the same receipt fails."""
+    issue: Callable[[], Awaitable[bytes]]
+    """Records the print and returns the data to send. It is called only once the printer is ready."""
+
+
 class PrintQueue:
     """The job queue of one printer. As a `StaffDisplay`, it also opens the drawer after a cash payment."""
 
@@ -24,22 +35,31 @@ class PrintQueue:
         self._printer = printer
         self.on_error: Callable[[str], None] = lambda problem: None
         """Callback that shows a printer problem to staff."""
-        self._jobs, self._waiting = trio.open_memory_channel[bytes | None](JOBS_MAX)
+        self._jobs, self._waiting = trio.open_memory_channel[ReceiptJob | None](JOBS_MAX)
+        self._unfinished: list[ReceiptJob] = []
 
     async def run(self) -> None:
         async for job in self._waiting:
             if job is None:
                 # Errors are ignored: the drawer also opens with a key.
                 await self._printer.print(encode_drawer_kick(), needs_paper=False)
-            elif (problem := await self._printer.print(job)) is not None:
+                continue
+            problem = await self._printer.print(job.issue)
+            self._unfinished.remove(job)
+            if problem is not None:
                 self.on_error(problem)
 
-    def print(self, receipt: bytes) -> None:
-        """Queue a receipt. A failed job is not retried."""
+    def print(self, job: ReceiptJob) -> None:
+        """Queue a receipt, or raise `LocalError` if the queue is full. A failed job is not retried."""
         try:
-            self._jobs.send_nowait(receipt)
+            self._jobs.send_nowait(job)
         except trio.WouldBlock:
-            self.on_error(_("The printer has too much to do: print the receipt again in a moment."))
+            raise LocalError(_("The printer has too much to do: print the receipt again in a moment.")) from None
+        self._unfinished.append(job)
+
+    def next_copy(self, receipt: int) -> int:
+        """Return the copy number that follows a receipt's unfinished jobs; 0 if it has none."""
+        return max((job.copy + 1 for job in self._unfinished if job.receipt == receipt), default=0)
 
     def open_drawer(self) -> None:
         """Queue a drawer pulse, unless the queue is full."""

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
 from mesh.entries.sale import LineKind, OrderLine, SaleBody
-from mesh.messages import Message, _
+from mesh.messages import _
 from mesh.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
 from mesh.views.sales.totals import vat_by_rate
 from reader.payments.table import HANDLERS
@@ -47,10 +47,14 @@ class ReceiptHeading:
     entry_id: bytes
     """The id of the SALE entry."""
     offline: bool = False
-    copy: int = 0
-    """1 for the first copy that is printed after the original."""
+    copy: int | None = 0
+    """0 for the original, 1 for the first printed copy, and None for an unnumbered copy on a screen."""
     receipt_id: Callable[[int], str] = str
     """Formats a receipt number with the register's series."""
+    seller_details: tuple[str, ...] = ()
+    """The seller's legal name, address and registration numbers, one per line."""
+    is_french: bool = False
+    """True under French fiscal rules, by which a copy says DUPLICATA in any language."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +125,9 @@ class CustomerReceipt:
         """A short form of the entry id, by which the sale can be looked up."""
         return self.heading.entry_id.hex()[:8]
 
+    def as_copy(self, copy: int | None) -> CustomerReceipt:
+        return replace(self, heading=replace(self.heading, copy=copy))
+
     def text(self, width: int) -> str:
         """Lay the receipt out in `width` columns, usually 42 or 32."""
         return "\n".join(row.text for row in self.rows(width))
@@ -134,8 +141,7 @@ class CustomerReceipt:
             rows.extend(ReceiptRow(row, bold) for row in _wrap(transliterate(text), amount, width))
 
         line = ReceiptRow("-" * width)
-        heading = self.heading
-        for text in filter(None, (heading.seller, heading.register, heading.sold_at, *self._titles())):
+        for text in filter(None, (*self._origin(), *self._titles())):
             add(text)
         rows.append(line)
         for item in self.items:
@@ -156,18 +162,19 @@ class CustomerReceipt:
     def qr_text(self) -> str:
         """Return the receipt as text for a QR code, which a phone can show offline.
 
-        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines. English replaces a translation that is
-        still too long.
+        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines, and then the seller's details are left out.
+        English replaces a translation that is still too long.
         """
         heading, titles, footer = self.heading, self._titles(), self._footer()
         total = f"{self._total()} {self._amount(self.total_minor)}"
         vat = [f"{text}: {self._amount(vat_minor)}" for text, vat_minor in self._vat()]
         tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self._payments()]
         items = map(self._qr_item, self.items)
-        whole = [heading.seller, heading.register, heading.sold_at, *titles, *items, total, *vat, *tenders, *footer]
+        whole = [*self._origin(), *titles, *items, total, *vat, *tenders, *footer]
         origin = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
         summary = [*origin, *titles, self._render(_("Lines: {count}"), count=len(self.items)), total]
-        layouts = whole, [*summary, *vat, *footer], [*summary, *vat[-1:], *footer]
+        short = [*summary, *vat, *footer]
+        layouts = whole, [*heading.seller_details, *short], short, [*summary, *vat[-1:], *footer]
         texts = ["\n".join(filter(None, rows)) for rows in layouts]
         if fitting := [text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX]:
             return fitting[0]
@@ -180,10 +187,15 @@ class CustomerReceipt:
         text = f"{item.quantity} {_end_right_to_left(item.name)} {self._amount(item.amount_minor)}"
         return f"{text} ({details})" if details else text
 
+    def _origin(self) -> tuple[str, ...]:
+        heading = self.heading
+        return heading.seller, *heading.seller_details, heading.register, heading.sold_at
+
     def _titles(self) -> list[str]:
         titles = [self._render(_("Receipt {number}"), number=self.heading.receipt_id(self.number))]
-        if self.heading.copy:
-            titles.append(self._render(_("COPY {number}"), number=self.heading.copy))
+        if self.heading.copy != 0:
+            template = "DUPLICATA {number}" if self.heading.is_french else _("COPY {number}")
+            titles.append(self._render(template, number=self.heading.copy or "").strip())
         if self.corrects is not None:
             title = _("Takes back receipt {number}") if self.corrects else _("Takes back an earlier receipt")
             titles.append(self._render(title, number=self.heading.receipt_id(self.corrects)))
@@ -218,7 +230,7 @@ class CustomerReceipt:
         offline = [self._render(_("Sold offline"))] if self.heading.offline else []
         return [*offline, self._render(_("Entry {entry}"), entry=self.entry)]
 
-    def _render(self, template: Message, **values: str | int) -> str:
+    def _render(self, template: str, **values: str | int) -> str:
         return self.translate(template.format(**values))
 
     def _amount(self, amount_minor: int) -> str:
@@ -265,6 +277,7 @@ def build_receipt(
     heading = replace(
         heading,
         seller=_one_line(heading.seller),
+        seller_details=tuple(map(_one_line, heading.seller_details)),
         register=_one_line(heading.register),
         sold_at=_one_line(heading.sold_at),
     )

@@ -14,6 +14,7 @@ from mesh.errors import LocalError
 from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
 from reader.messages import type_or_touch
+from reader.orders.pricing import price_open_amount
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register.commands import Register, RegisterReply, minute_now
@@ -76,9 +77,17 @@ class StaffInput:
         if isinstance(command, NewOrder):
             if command.products is not None:
                 self._last_order = _PRICE_LIST_PIN.sub("", line)  # `same` uses current prices.
+            elif command.operation is Operation.SALE and self._is_fiscal:
+                prices = self._device.views.catalogue.current()
+                command = replace(command, products=price_open_amount(command.amount_minor, prices))
             if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
                 self._displays.show_reply(urgent)
         await self._checkout.send(command)
+
+    @property
+    def _is_fiscal(self) -> bool:
+        config = self._device.venue.document()
+        return config is not None and config.fiscal is not None
 
     async def _run_register_command(self, line: str) -> RegisterReply | RefundOrder | None:
         """Run a register command after all earlier commands, so that a report includes the sale just entered."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import LogFlag
 from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.device.writing import write_batches
 from mesh.shell.identity.keys import Identity
@@ -97,6 +98,10 @@ class LogWriter:
     def prepare(self, lane: Lane) -> None:
         """Sign a lane's genesis without storing it, so that the first entry needs only its own signature."""
         self._logs.prepare(lane)
+
+    def flag_money_logs(self, flags: LogFlag) -> None:
+        """Set flags in the genesis of each money log that this process prepares or opens from now on."""
+        self._logs.open.money_flags |= flags
 
     def head(self, lane: Lane) -> KnownHead | None:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""

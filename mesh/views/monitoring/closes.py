@@ -77,7 +77,7 @@ class ClosesView:
             self._has_sales[batch.log_id] = any(fields[KIND] in _SALE_KINDS for fields in batch.fields)
 
     def has_sales(self, log_id: bytes) -> bool:
-        """Return False if no tap or sale of the log is stored, but at most drawer events and sign-ins."""
+        """Return False if no tap or sale of the log is stored, but at most drawer events, sign-ins and prints."""
         return bool(self._has_sales.get(log_id))
 
     def money_logs(self, serial: int) -> list[bytes]:

@@ -5,7 +5,7 @@
   wristband paid is already counted by its tap. A refund adds to the total, because its record is needed just as much.
 * A drawer record (float, deposit, withdrawal, count) has to reach the ledger too, but adds nothing to the total: a
   count repeats the cash of the sales before it.
-* Aborts, sign-ins, supplements, unknown kinds and malformed bodies count as entries only.
+* Aborts, sign-ins, supplements, prints, unknown kinds and malformed bodies count as entries only.
 """
 
 from __future__ import annotations

@@ -26,12 +26,14 @@ def check_report_json(outcome):
             )
         )
         assert own == replicated
+        namesakes = [other.tally for other in outcome.stations if other.host.bar == host.bar and other is not station]
         is_idle = not station.is_open and not station.shift.tally.records
         shifts = station.shifts[: len(own)] if is_idle else station.shifts
         assert [day["z"] for day in own if day["z"]] == [shift.z for shift in station.shifts[:-1]]
         for day, shift in zip(own, shifts, strict=True):
             assert (day["ties_out"], day["missing_entries"], day["not_counted"]) == (True, 0, 0)
             _check_shift(day, shift, station.tally)
+            assert day["carried"] in [None, *map(_running_totals, namesakes)]
 
 
 def check_report_csv(outcome):
@@ -59,8 +61,8 @@ def _check_shift(report, shift, register_tally):
     """Check the JSON form of an X or Z report. `register_tally` has the records up to the moment of the report."""
     tally = register_tally.where(shift=shift.z)
     so_far = Tally(record for record in register_tally.records if record.tags.shift <= shift.z)
-    running = {"total_minor": so_far.total, "absolute_minor": sum(abs(receipt.total) for receipt in so_far.receipts)}
-    expected = _sales(tally) | running
+    carried = report["carried"] or {}
+    expected = _sales(tally) | {key: own + carried.get(key, 0) for key, own in _running_totals(so_far).items()}
     assert {key: report[key] for key in expected} == expected
     rates = {row["rate"]: {"gross": row["gross_minor"], "net": row["net_minor"] or 0} for row in report["rates"]}
     assert flatten(rates) == add_up(_turnover(tally))
@@ -82,6 +84,10 @@ def _check_shift(report, shift, register_tally):
         assert report["drawer"]["opening_difference_minor"] == shift.opening_difference
     if shift.float is not None:
         assert report["drawer"]["float_minor"] == shift.float
+
+
+def _running_totals(tally):
+    return {"total_minor": tally.total, "absolute_minor": sum(abs(receipt.total) for receipt in tally.receipts)}
 
 
 def _sales(tally):

@@ -1,0 +1,99 @@
+"""Issues a register's receipts on screen and on paper, and numbers the printed copies.
+
+The first print of a receipt is the original. Each print is committed as a PRINT entry after the printer has reported
+that it is ready, and before it gets the receipt. A print that certainly failed therefore uses up no number, and one
+with an unknown outcome does. Showing a receipt on screen records nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from mesh.core.currency import Currency
+from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import LogFlag, has_flag
+from mesh.entries.receipt_print import COPY_MAX, PrintBody
+from mesh.entries.sale import OrderLine, SaleBody
+from mesh.messages import _
+from mesh.shell.devices.device import Device
+from mesh.views.config.automerge_document import FiscalCountry
+from mesh.views.config.seller import seller_lines
+from reader.orders.local_time import format_local_time
+from reader.register.drawer import RegisterError
+from reader.register.escpos import encode_receipt
+from reader.register.own_sales import RecordedSale, find_receipt_number, find_sale, scan_own_entries
+from reader.register.print_queue import PrintQueue, ReceiptJob
+from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
+
+
+class ReceiptIssuer:
+    def __init__(self, device: Device, currency: Callable[[], Currency], print_queue: PrintQueue | None) -> None:
+        self._device, self._currency, self._print_queue = device, currency, print_queue
+
+    async def find_sale(self, number: int) -> RecordedSale:
+        """Return the sale with this receipt number, or the latest for 0. Raise `RegisterError` if there is none."""
+        found = await scan_own_entries(self._device, partial(find_sale, number))
+        if found is None and number:
+            text = _("receipt {number} is not one of this register's. Nothing was changed")
+            raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
+        if found is None:
+            raise RegisterError(_("nothing was sold here yet. Nothing was changed"))
+        return found
+
+    def product_name(self, sale: SaleBody, line: OrderLine) -> str:
+        """Return the product's name in the sale's own price list; empty for a typed amount."""
+        catalogue = self._device.views.catalogue.named(sale.order.catalogue.hex()) if sale.order.catalogue else None
+        product = None if catalogue is None else catalogue.product(line.product)
+        return "" if product is None else product.name
+
+    async def build(self, recorded: RecordedSale, translate: Translate) -> CustomerReceipt:
+        """Return the receipt as a screen shows it: as an unnumbered copy, once it has been printed."""
+        sale = recorded.sale
+        corrects = await scan_own_entries(self._device, partial(find_receipt_number, sale.about)) if sale.about else 0
+        heading, name_of = self._heading(recorded, translate), partial(self.product_name, sale)
+        return build_receipt(
+            sale, heading, name_of, self._currency(), corrects, translate, rounding_minor=recorded.rounding_minor
+        )
+
+    def _heading(self, recorded: RecordedSale, translate: Translate) -> ReceiptHeading:
+        config, certificate = self._device.venue.document(), self._device.certificate
+        # A stall's venue, register and seller may have the same name, which is printed once.
+        venue = "" if config is None or config.name in {certificate.name, config.seller_name} else config.name
+        if self._device.identity.root.is_test:
+            venue = translate(_("TEST EVENT")) + f" {venue}"  # It must not pass for proof of purchase.
+        return ReceiptHeading(
+            venue,
+            certificate.name,
+            format_local_time(recorded.entry.time_ms),
+            recorded.entry.id,
+            copy=None if recorded.prints else 0,
+            receipt_id=certificate.receipt_id,
+            seller_details=() if config is None else tuple(map(translate, seller_lines(config))),
+            is_french=config is not None and config.fiscal is FiscalCountry.FR,
+        )
+
+    def print(self, recorded: RecordedSale, receipt: CustomerReceipt, cashier: int) -> int:
+        """Queue a print, or raise `LocalError`. Return its copy number, provided that the jobs before it succeed."""
+        if self._print_queue is None:
+            raise RegisterError(_("no printer is set up here: the guest can take the receipt from the screen"))
+        copy = max(self._next_copy(recorded), self._print_queue.next_copy(receipt.number))
+        if copy > COPY_MAX:
+            text = _("a receipt can have at most {count} copies: the guest can take it from the screen")
+            raise RegisterError(text.format(count=COPY_MAX))
+        self._print_queue.print(ReceiptJob(receipt.number, copy, partial(self._commit_print, receipt, cashier)))
+        return copy
+
+    async def _commit_print(self, receipt: CustomerReceipt, cashier: int) -> bytes:
+        """Record the next print of a receipt durably, and return it in the printer's language."""
+        await self._device.precedence.yield_to_tap()
+        recorded = await self.find_sale(receipt.number)
+        body = PrintBody(recorded.sale.nonce, receipt.number, min(self._next_copy(recorded), COPY_MAX), cashier)
+        await self._device.precedence.yield_to_tap()
+        await self._device.append(Lane.MONEY, Kind.PRINT, body.encode())
+        return encode_receipt(receipt.as_copy(body.copy))
+
+    def _next_copy(self, recorded: RecordedSale) -> int:
+        """Earlier releases recorded no prints, so the original of a sale that they made may have been handed out."""
+        genesis = self._device.node.frontier.logs[recorded.entry.log_id].genesis
+        return recorded.prints if has_flag(genesis, LogFlag.RECORDS_PRINTS) else max(recorded.prints, 1)

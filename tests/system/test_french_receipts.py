@@ -1,0 +1,118 @@
+"""French receipts with real programs: copies, seller details, VAT on typed amounts, and a replaced register."""
+
+import json
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from tests.ondisk.event import wait_until
+from tests.ondisk.test_released_supplements import is_acknowledged
+from tests.programs import PATIENCE_S, run, run_ok
+from tests.released import RELEASES, unpack
+from tests.system.commands import CATALOGUE, TAPMESH, VENUE
+from tests.system.deployment import (
+    HOST,
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    peer_option,
+    port_of,
+    publish_list,
+    start_gateway,
+    start_settlement,
+)
+from tests.system.test_printer import READY, STATUS_REQUEST
+
+SELLER = (
+    *("--seller-name", "Riverside SAS", "--seller-address", "1 rue du Port, 75012 Paris"),
+    *("--siret", "123 456 782 00010", "--vat-number", "FR11123456782"),
+)
+pytestmark = pytest.mark.full
+
+
+class Printer:
+    """A network printer that serves one job whenever the test asks for paper."""
+
+    def __init__(self, stack):
+        self._listener = stack.enter_context(socket.create_server((HOST, 0)))
+        self._listener.settimeout(PATIENCE_S)
+        self.option = f"--printer={HOST}:{self._listener.getsockname()[1]}"
+
+    def paper(self):
+        """Return the next receipt, passing over drawer pulses."""
+        job = b""
+        while b"TOTAL" not in job:
+            with self._listener.accept()[0] as connection:
+                while data := connection.recv(4096):
+                    job += data
+                    connection.sendall(bytes(READY[request] for (request,) in STATUS_REQUEST.findall(data)))
+        return job.decode("cp858")
+
+    def print(self, register, command):
+        register.request(command, "receipt")
+        return self.paper()
+
+
+def sell(register, amount):
+    register.request(f"sale {amount}", "amber")
+    register.request("cash", "paid")
+
+
+def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
+    office = create_office(tmp_path / "event")
+    run_ok(VENUE, "edit", "--venue", office, "--fiscal", "fr")
+    publish_list(office, CATALOGUE, "product;price;vat\nBar;1;20\n")
+    with ExitStack() as stack:
+        old, printer = Reader(enrol(office, "Bar A", "reader"), stack), Printer(stack)
+        assert "--siret" in old.start(printer.option, nfc=False).until("note")["text"]
+        old.request("float 0", "drawer")
+        sell(old, 12)
+        assert "VAT 20% of 10.00 net" in printer.print(old, "print")
+        assert old.request("count 12", "report")["rates"] == [{"rate": 2000, "gross_minor": 1200, "net_minor": 1000}]
+        old.request("close", "closed")
+        assert "DUPLICATA 1" in printer.print(old, "print 1")
+        old.program.kill()
+        old.start(printer.option, nfc=False)
+        assert "DUPLICATA 2" in printer.print(old, "print 1")
+        night = json.loads(run(TAPMESH, "night", old.directory, "--json").stdout)
+        assert (night["night"], night["is_complete"], night["devices"][0]["state"]) == (1, True, "closed")
+
+        run_ok(VENUE, "retire", "Bar A", "--venue", office)
+        new = Reader(enrol(office, "Bar A", "reader", directory=tmp_path / "new"), stack)
+        new.start(nfc=False)
+        new.request("float 0", "drawer")
+        sell(new, 5)
+        assert new.request("count 5", "report")["total_minor"] == 500
+        old.program.kill()
+        old.start(peer_option(new.program), nfc=False)
+        wait_until(lambda: new.request("report", "report")["total_minor"] == 1700)
+        new.request("float 5", "drawer")
+        sell(new, 1)
+        assert new.request("count 6", "report")["carried"] == {"total_minor": 1200, "absolute_minor": 1200}
+        assert " after 18.00 18.00 " in " ".join(run_ok(TAPMESH, "report", new.directory, "--z", "2").split())
+
+
+@pytest.mark.proves("C11")
+@pytest.mark.parametrize("release", RELEASES)
+def test_prints_and_seller_details_pass_through_released_devices(tmp_path, release):
+    released, office = unpack(release, tmp_path / release), tmp_path / "office"
+    venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
+    run_ok(venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
+    run_ok(VENUE, "edit", "--venue", office, *SELLER)
+    for name in ("settlement", "gateway", "reader"):
+        run_ok(venue, "enrol", name, f"--role={name}", "--venue", office, "--device", tmp_path / name, tree=released)
+
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(tmp_path / "settlement", tree=released))
+        gateway = stack.enter_context(start_gateway(tmp_path / "gateway", port_of(service), tree=released))
+        bar, printer = Reader(tmp_path / "reader", stack), Printer(stack)
+        bar.start(peer_option(gateway), printer.option, nfc=False)
+        bar.request("float 0", "drawer")
+        sell(bar, 3)
+        assert "SIRET 12345678200010" in printer.print(bar, "print")
+        assert "COPY 1" in printer.print(bar, "print")
+        wait_until(lambda: is_acknowledged(bar.directory))
+        report = ledger_report(tmp_path / "settlement", released)
+        assert report["balanced"] and not report["set_aside"]

@@ -1,0 +1,170 @@
+"""Originals and numbered copies of receipts, on a real device with a fake printer."""
+
+import re
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+import trio
+
+from mesh.core.currency import Currency
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
+from mesh.entries.receipt_print import COPY_MAX, PrintBody, decode_print
+from mesh.entries.sale import Order, SaleBody
+from mesh.errors import LocalError
+from mesh.shell.devices.device import open_device
+from mesh.views.config.automerge_document import ConfigFields, FiscalCountry, make_initial_change
+from reader.register import printer as driver
+from reader.register.commands import Register
+from reader.register.drawer import load_drawer
+from reader.register.own_sales import scan_own_entries
+from reader.register.print_queue import JOBS_MAX, PrintQueue
+from tests.factory import Venue
+from tests.register_log import cash, line
+from tests.system.test_printer import FAULTS, READY, FakePrinter, listening, never_reads
+
+CONFIG = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+FRENCH = replace(
+    CONFIG,
+    fiscal=FiscalCountry.FR,
+    seller_name="Riverside SAS",
+    seller_address="1 rue du Port, 75012 Paris",
+    siret="12345678200010",
+    vat_number="FR11123456782",
+)
+COVER_OPEN, _ = FAULTS["cover open"]
+
+
+def mark(text):
+    """Return the line that marks a receipt as a copy, or an empty string."""
+    found = re.search(r"(COPY|DUPLICATA).*", text)
+    return found[0] if found else ""
+
+
+class Bar:
+    def __init__(self, directory):
+        self.directory = Venue().device("Bar A", Role.READER, Role.MANAGER).write_directory(directory)
+        self.problems = []
+
+    @asynccontextmanager
+    async def running(self, printer=None, config=CONFIG, flags=LogFlag.RECORDS_PRINTS):
+        self.printer = printer or FakePrinter()
+        async with (
+            open_device(self.directory) as self.device,
+            listening(self.printer) as address,
+            trio.open_nursery() as nursery,
+        ):
+            await self.device.with_pen(lambda writer: writer.flag_money_logs(flags))
+            if self.device.venue.document() is None:
+                change = make_initial_change(await self.device.open_lane(Lane.CONTROL), config)
+                await self.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, change)
+            queue = PrintQueue(driver.Printer(address, patience_s=600))
+            queue.on_error = self.problems.append
+            self.register = Register(self.device, await load_drawer(self.device), lambda: Currency("EUR", 2), queue)
+            nursery.start_soon(queue.run)
+            yield
+            nursery.cancel_scope.cancel()
+
+    async def sell(self, number):
+        sale = SaleBody(number, number.to_bytes(16), Order(b"", 0, 0, 0, (line(650, 2000),)), (cash(650),))
+        await self.device.append(Lane.MONEY, Kind.SALE, sale.encode())
+
+    async def paper(self):
+        return (await self.printer.sheet()).decode("cp858")
+
+    async def print(self, command="print"):
+        await self.register.execute(command)
+        return await self.paper()
+
+    async def prints(self):
+        def read(entries):
+            return [decode_print(entry.body) for entry in entries if entry.kind == Kind.PRINT][::-1]
+
+        return await scan_own_entries(self.device, read)
+
+
+@pytest.fixture
+def bar(tmp_path, monkeypatch):
+    monkeypatch.setattr(driver, "_PRINTING_S", 0)
+    monkeypatch.setattr(driver, "_QUIET_S", 0.01)
+    return Bar(tmp_path / "bar")
+
+
+async def test_copies_are_numbered_for_each_receipt_across_days_and_restarts(bar):
+    async with bar.running():
+        await bar.sell(1)
+        await bar.sell(2)
+        assert [mark(await bar.print(command)) for command in ("print 1", "print 1")] == ["", "COPY 1"]
+        await bar.register.drawer.close(1300)
+    async with bar.running():
+        await bar.register.drawer.sign_in(7)
+        assert [mark(await bar.print(command)) for command in ("print 1", "print 2")] == ["COPY 2", ""]
+        expected = [(1, 0, 0), (1, 1, 0), (1, 2, 7), (2, 0, 7)]
+        assert await bar.prints() == [PrintBody(row[0].to_bytes(16), *row) for row in expected]
+
+
+async def test_queued_prints_show_the_numbers_that_they_get(bar):
+    async with bar.running():
+        await bar.sell(1)
+        shown = [mark((await bar.register.execute("print")).text) for _ in range(3)]
+        assert shown == [mark(await bar.paper()) for _ in range(3)] == ["", "COPY 1", "COPY 2"]
+
+
+async def test_showing_a_receipt_records_nothing_and_never_repeats_a_printed_original(bar):
+    async with bar.running():
+        await bar.sell(1)
+        assert [mark((await bar.register.execute("receipt")).text) for _ in range(2)] == ["", ""]
+        assert mark(await bar.print()) == ""
+        assert mark((await bar.register.execute("receipt")).text) == "COPY"
+        assert len(await bar.prints()) == 1
+
+
+async def test_print_that_certainly_failed_leaves_the_original(bar):
+    async with bar.running(FakePrinter(COVER_OPEN)):
+        await bar.sell(1)
+        assert await bar.print() == "" and await bar.prints() == []
+        bar.printer.status = READY
+        paper = await bar.print()
+        assert "Receipt 1" in paper and mark(paper) == "" and len(bar.problems) == 1
+
+
+async def test_interrupted_print_counts(bar):
+    async with bar.running(FakePrinter(after_job=COVER_OPEN)):
+        await bar.sell(1)
+        await bar.print()
+        bar.printer.status = READY
+        assert mark(await bar.print()) == "COPY 1" and bar.problems
+
+
+async def test_sale_of_a_version_that_recorded_no_prints_gets_only_copies(bar):
+    async with bar.running(flags=LogFlag(0)):
+        await bar.sell(1)
+    async with bar.running():
+        assert [mark(await bar.print()) for _ in range(2)] == ["COPY 1", "COPY 2"]
+
+
+async def test_copies_end_at_four_digits(bar):
+    async with bar.running():
+        await bar.sell(1)
+        await bar.device.append(Lane.MONEY, Kind.PRINT, PrintBody((1).to_bytes(16), 1, COPY_MAX - 1, 0).encode())
+        assert mark(await bar.print()) == "COPY 9999"
+        with pytest.raises(LocalError, match="at most 9999 copies"):
+            await bar.print()
+
+
+async def test_full_queue_refuses_the_command(bar):
+    async with bar.running(never_reads):
+        await bar.sell(1)
+        with pytest.raises(LocalError, match="too much to do"):  # noqa: PT012
+            for _ in range(100 * JOBS_MAX):
+                await bar.register.execute("print")
+
+
+async def test_french_receipt_names_the_seller_and_says_duplicata(bar):
+    async with bar.running(config=FRENCH):
+        await bar.sell(1)
+        original, copy = await bar.print(), await bar.print()
+    seller = "Riverside SAS\n1 rue du Port, 75012 Paris\nSIRET 12345678200010\nVAT number FR11123456782\n"
+    assert (original.count(seller), mark(original)) == (2, ""), "once in the text, and once in the QR code"
+    assert (copy.count(seller), copy.count("\nDUPLICATA 1\n")) == (2, 2)
