@@ -88,15 +88,15 @@ def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: s
 
 def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[str, bytes]:
     declared, left = [], []
-    for sale in processed:
+    for sale in (sale for sale in processed if not sale.copy):
         position = (f"{sale.serial:x}", sale.receipt, sale.log_id.hex(), sale.seq)
         if sale.record:
             declared.append((*position, escape_formula(sale.record)))
         else:
-            left.append((*position, format_timestamp(sale.at_ms, zone)))
+            left.append((*position, format_timestamp(sale.at_ms, zone), escape_formula(sale.rejection)))
     return {
         "declared.csv": _csv((*_POSITION_COLUMNS, "record"), declared),
-        "left.csv": _csv((*_POSITION_COLUMNS, "given up at"), left),
+        "left.csv": _csv((*_POSITION_COLUMNS, "given up at", "rejection"), left),
     }
 
 

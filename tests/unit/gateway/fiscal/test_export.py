@@ -10,6 +10,7 @@ import pytest
 
 from gateway.fiscal.export import BadExport, build_export, check_export
 from gateway.fiscal.outbox import ProcessedSale, open_outbox
+from gateway.fiscal.state import Chain
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
@@ -45,7 +46,7 @@ class Books:
             for log in self.logs:
                 ledger.accept([OfferedBatch(*item) for item in log.runs()])
         with open_outbox(self.directory) as outbox:
-            outbox.save_sales(processed)
+            outbox.save_chain(Chain("system"), processed)
             return build_export(self.directory, self.venue.root, outbox, "Europe/Paris", NOON_MS)
 
 
@@ -119,6 +120,19 @@ def test_only_accepted_transactions_count_as_declared(books):
     known = [ProcessedSale(bytes([seq]), 1, log.log_id, seq, seq, "system", "record", 0) for seq in (1, 8, 9)]
     summary = check_export(with_file(books.export(known), "records.jsonl", "\n".join(requests)), books.venue.root)
     assert (summary.sales, summary.declared, summary.recovered) == (9, 2, 1)
+
+
+def test_undeclared_sales_are_listed_with_their_reason_and_without_copies(books):
+    outcomes = [("record", "", 0), ("", "=400: bad", 0), ("", "", 0), ("", "400: bad copy", 1), ("record", "", 2)]
+    archive = books.export(
+        [
+            ProcessedSale(bytes([number]), 1, bytes(16), number, number, "system", record, NOON_MS, rejection, copy)
+            for number, (record, rejection, copy) in enumerate(outcomes, 1)
+        ]
+    )
+    left = table(archive, "left.csv")
+    assert [(row["receipt"], row["rejection"]) for row in left] == [("2", "'=400: bad"), ("3", "")]
+    assert [(row["receipt"], row["record"]) for row in table(archive, "declared.csv")] == [("1", "record")]
 
 
 def test_register_name_is_not_a_formula(books):
