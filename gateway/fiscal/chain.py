@@ -118,8 +118,11 @@ def _on_due(chain: Chain, due: phases.Due, config: Declared) -> Chain:
     if first is not None and first.problem and chain.rejection is None:
         chain = replace(chain, rejection=Rejection(first.source, first.problem))
     match phase:
+        case phases.New() if first is not None and is_too_old(chain, due):
+            # An expired sale keeps its own time, so that the API can judge its age.
+            return request_builder.prepare_event(chain, due, first.time_ms, config)
         case phases.New() | phases.Closing():
-            return request_builder.prepare_event(chain, due, config)
+            return request_builder.prepare_event(chain, due, due.now_ms, config)
         case phases.Live(last=last) if first is not None:
             is_late = due.now_ms - first.sold_ms > config.settings.late_after_s * 1000
             if is_late and chain.intention is None:
@@ -143,7 +146,7 @@ def _continue_replay(
     chain: Chain, buffer: phases.Buffer, due: phases.Due, first: FiscalRecord | None, config: Declared
 ) -> Chain:
     if buffer.remaining == 0:
-        return request_builder.prepare_event(replace(chain, phase=phases.Closing(buffer)), due, config)
+        return request_builder.prepare_event(replace(chain, phase=phases.Closing(buffer)), due, due.now_ms, config)
     if first is None and buffer.index:
         return request_builder.prepare_replay(chain, buffer, due, request_builder.padding(chain, config), config)
     if first is None:

@@ -59,9 +59,9 @@ def prepare_replay(chain: Chain, buffer: Buffer, due: Due, record: FiscalRecord,
     return replace(chain, sending=InFlightRequest(request, SendMode.REPLAYED, record.source, at_ms, due.now_ms, digest))
 
 
-def prepare_event(chain: Chain, due: Due, config: Declared) -> Chain:
-    """Prepare the EVENT that starts a new system or ends a replay."""
-    at_ms = clamp_time(chain, due, due.now_ms)
+def prepare_event(chain: Chain, due: Due, time_ms: int, config: Declared) -> Chain:
+    """Prepare the EVENT that starts a new system or ends a replay. No later record is dated before `time_ms`."""
+    at_ms = clamp_time(chain, due, time_ms)
     if isinstance(chain.phase, Closing):
         outage = {
             "offline_mode_cause_info": "NETWORK",

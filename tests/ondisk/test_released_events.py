@@ -2,11 +2,13 @@
 
 import json
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 
+from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from tests.ondisk.event import Event, phone_address, wait_until
 from tests.system.postgres import postgres
 
@@ -39,6 +41,19 @@ def test_reports_are_those_of_the_released_version(event):
             recorded[0]["cash"][0]["box_minor"] += 1480
         assert_includes(event.report(command, device), recorded, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
+
+
+def test_fiscal_store_is_upgraded_and_keeps_its_sales(event):
+    directory = event.directory / "settlement"
+    with open_outbox_read_only(directory) as outbox:
+        stored = outbox.systems(), outbox.sales(), outbox.requests()
+    assert [sale.receipt for sale in stored[1] if sale.record] == [1, 2, 3, 4, 5, 6, 7]
+    rejected = replace(stored[1][-1], nonce=bytes(16), record="", rejection="a reason", copy=1)
+    with open_outbox(directory) as outbox:
+        assert (outbox.systems(), outbox.sales(), outbox.requests()) == stored
+        outbox.save_chain(stored[0][0].chain, [rejected])
+    with open_outbox(directory) as outbox:
+        assert outbox.sales() == [*stored[1], rejected]
 
 
 def test_parcels_left_on_a_phone_deliver_every_log(event):

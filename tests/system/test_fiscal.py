@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +18,7 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.factory import LogWriter, Venue
+from tests.fiscal_world import FISH
 from tests.programs import Program, run
 from tests.unit.gateway.fiscal.test_records import BEERS, PRICES, sold
 
@@ -67,11 +68,11 @@ class World:
                 outcomes = ledger.accept([OfferedBatch(*one) for one in log.runs()])
                 assert {one.code for one in outcomes} == {BatchStatus.ACCEPTED}
 
-    def sells(self, sales: int, hours_ago: float = 0.0) -> None:
+    def sells(self, sales: int, hours_ago: float = 0.0, lines: Sequence[Any] = BEERS) -> None:
         for _ in range(sales):
             self.sold += 1
             self.bar.time_ms = SYSTEM_RUNTIME.unix_ms() - int(hours_ago * HOUR_MS)
-            body = replace(sold(*BEERS), number=self.sold, nonce=self.sold.to_bytes(16, "big"))
+            body = replace(sold(*lines), number=self.sold, nonce=self.sold.to_bytes(16, "big"))
             order = replace(body.order, begun_ms=self.bar.time_ms - 10_000)
             self.bar.append(Kind.SALE, replace(body, order=order).encode())
         self.arrives(self.bar)
@@ -153,17 +154,50 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 @pytest.mark.full
-def test_refused_record_stops_its_register_until_the_agent_is_started_again(shared: World) -> None:
-    for trouble in ("refuse 422", "means-no"):
-        with shared.agent() as agent:
-            shared.sells(1)
-            shared.finishes(agent)  # It has a token now.
+def test_temporary_refusals_are_retried_without_a_restart(shared: World) -> None:
+    with shared.agent() as agent:
+        shared.sells(1)
+        shared.finishes(agent)  # It has a token now.
+        for trouble in ("refuse 422", "refuse 405", "refuse 403"):
             shared.trial.request(trouble, "does")
             shared.sells(1)
-            assert "refuses a record" in agent.until("trouble")["text"]
-        with shared.agent() as agent:
             shared.finishes(agent)
+        shared.trial.request("mode SUSPENDED", "mode")
+        shared.sells(1)
+        assert "SUSPENDED" in agent.until("trouble")["text"]
+        shared.trial.request("mode OPERATIVE", "mode")
+        shared.finishes(agent)
     shared.is_whole()
+
+
+def test_rejected_sale_is_reported_and_later_sales_continue(world: World) -> None:
+    world.set_up()
+    world.trial.request("reject-containing Fish", "does")
+    world.sells(1, 2, FISH)
+    world.sells(1)
+    with world.agent() as agent:
+        assert "receipt 1 was rejected: REJECTED: the record was refused" in agent.until("trouble")["text"]
+        world.finishes(agent)
+    replace_machine(world)
+    with world.agent("--take-over") as agent:
+        assert "receipt 1 was rejected" in agent.until("trouble")["text"]
+    status = world.does("status", "--dir", world.settlement)
+    assert "1 sales declared, 1 REJECTED" in status and "injected fault" in status
+    world.trial.request("well", "does")
+    with world.agent("--retry-rejected") as agent:
+        assert agent.until("declared")["receipt"] == 1
+    (status,) = json.loads(world.does("status", "--dir", world.settlement, "--json"))
+    assert (status["declared"], status["rejected"], world.journal()["sales"]) == (2, [], 2)
+
+
+def test_register_without_a_system_is_reported_when_it_begins_to_sell(world: World) -> None:
+    world.set_up()
+    world.bar = LogWriter(world.venue.device("Bar B", Role.READER))
+    world.arrives(world.bar)
+    with world.agent() as agent:
+        agent.until("phase")
+        world.sells(1)
+        assert "Bar B has no system" in agent.until("note")["text"]
 
 
 def test_agent_resumes_after_a_kill_at_any_step(shared: World) -> None:
@@ -198,10 +232,11 @@ def test_setup_resumes_after_any_failure_without_duplicates(world: World) -> Non
     assert len(world.trial.until("journal")["systems"]) == 2
 
 
-def moved_with_marks(world: World) -> None:
-    """Set up a replacement machine with all entries and acknowledgements."""
-    other = world.venue.device("settlement 2", Role.SETTLEMENT).write_directory(world.directory / "other")
-    for name in (DATABASE_FILE, FISCAL_ACKS_FILE):
+def replace_machine(world: World, files: Sequence[str] = (DATABASE_FILE, FISCAL_ACKS_FILE)) -> None:
+    """Set up a replacement machine, by default with all entries and acknowledgements."""
+    directory = world.settlement.with_name(f"{world.settlement.name}+")
+    other = world.venue.device(directory.name, Role.SETTLEMENT).write_directory(directory)
+    for name in files:
         if (world.settlement / name).exists():
             (other / name).write_bytes((world.settlement / name).read_bytes())
     world.settlement, world.ledger = other, other / DATABASE_FILE
@@ -213,7 +248,7 @@ def test_takeover_requires_the_operators_confirmation(world: World) -> None:
     world.sells(3, 5)
     with world.agent() as agent:
         agent.until("declared")
-    moved_with_marks(world)
+    replace_machine(world)
     assert "--take-over" in world.does("run", "--dir", world.settlement, fails=True)
     world.sells(1)
     with world.agent("--take-over") as agent:
@@ -236,11 +271,33 @@ def test_register_whose_sales_are_a_day_old_gets_a_new_system(world: World) -> N
     world.sells(1)
     with world.agent() as agent:
         world.finishes(agent)
-    moved_with_marks(world)
+    replace_machine(world)
     world.sells(1)
     with world.agent("--take-over") as agent:
         world.finishes(agent)
-    assert world.journal()["sales"] == 2, "what was left to the accountant is never sent"
+    replace_machine(world, [DATABASE_FILE])
+    world.sells(1)
+    with world.agent("--take-over") as agent:
+        world.finishes(agent)
+    assert world.journal()["sales"] == 3, "sales that were left to the accountant are never sent"
+    assert "3 sales declared, 2 for the accountant" in world.does("status", "--dir", world.settlement)
+
+
+@pytest.mark.full
+def test_reset_on_a_new_machine_lists_only_undeclared_sales(world: World) -> None:
+    world.set_up()
+    world.sells(3, 2)
+    with world.agent() as agent:
+        world.finishes(agent)
+    for number in (4, 5):
+        replace_machine(world)
+        world.sells(1)
+        listed = world.does("reset", "Bar A", "--dir", world.settlement)
+        assert "1 sales are left" in listed and f"\n{number}," in listed
+    world.sells(1)
+    with world.agent() as agent:
+        world.finishes(agent)
+    assert [system["sales"] for system in world.trial.request("journal", "journal")["systems"]] == [3, 0, 1]
 
 
 def test_export_is_checked_by_the_venues_certificate_alone(shared: World) -> None:

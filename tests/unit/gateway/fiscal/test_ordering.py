@@ -12,6 +12,7 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.receipt_print import PrintBody
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.till import TillAction, TillBody
 from tests.factory import LogWriter, Venue
@@ -111,3 +112,13 @@ def test_a_sale_in_both_branches_of_a_fork_is_one_sale():
     sell(other, 1)
     both = MoneyLog(stored(log).genesis, [*stored(log).entries, *stored(other).entries])
     assert numbers(both) == [1, 2]
+
+
+def test_copy_is_ordered_among_the_sales_and_does_not_hide_a_missing_log():
+    first, second = three_starts()[:2]
+    third = LogWriter(BAR, number=2, known=[first, second])
+    for copy in (0, 1):
+        third.append(Kind.PRINT, PrintBody((1).to_bytes(16, "big"), 1, copy, 0).encode())
+    sell(third, 5)
+    assert numbers(stored(first), stored(third)) == [1, 2]
+    assert numbers(stored(first), stored(second), stored(third)) == [1, 2, 3, 4, 1, 5]

@@ -88,7 +88,8 @@ def test_fork_hides_no_sale_of_its_other_branch(ledger):
 
 
 def test_register_that_was_enrolled_anew_counts_from_one_again(ledger):
-    old, new = (LogWriter(ledger.venue.device(BAR, Role.READER)) for _ in range(2))
+    devices = sorted((ledger.venue.device(BAR, Role.READER) for _ in range(2)), key=lambda one: one.certificate.serial)
+    new, old = (LogWriter(device, time_ms=time_ms) for device, time_ms in zip(devices, (2_000, 1_000), strict=True))
     sell(old, 1, 2)
     new.append(Kind.SALE, replace(sold(*BEERS), number=1, nonce=b"n" * 16).encode())
     ledger.receive(old, new)
