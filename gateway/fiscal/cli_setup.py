@@ -26,7 +26,7 @@ from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.system.files import read_file, require_absent
+from mesh.shell.system.files import read_file, write_new_file
 
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 directory_option = click.option(
@@ -154,7 +154,6 @@ def probe(directory: Path, answers: Path) -> None:
     stay in its journal permanently.
     """
     with exit_on_error():
-        require_absent(answers)
         root = load_identity(directory).root
         with open_outbox(directory) as outbox:
             address, systems = outbox.fact(service.API), outbox.systems()
@@ -162,6 +161,7 @@ def probe(directory: Path, answers: Path) -> None:
                 raise NotSetUp("the fiscal agent is not set up: run 'tapmesh fiscal setup' first")
             if parse_api_address(address).host.startswith("live"):
                 raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
+            write_new_file(answers, b"")
             location = outbox.fact(f"location of {systems[0].register}") or ""
             run_interruptible(partial(_probe, outbox, directory, root, location, answers))
     echo(f"The agent uses these settings from its next start. All requests and responses are in {answers}")

@@ -56,6 +56,7 @@ _COMPANY_KEYS: Final = (
     *("proof", "properties", "certificate_code"),
 )
 _REGISTERS_MAX: Final = 1_000
+_INTEGER_BITS: Final = 64
 _COMMON_YEAR: Final = 2001
 
 
@@ -118,8 +119,10 @@ class _Table:
     def text(self, key: str, definition: str = "", default: str = "") -> str:
         """Return a string or integer as text, checked against a `definition` of the API's schema."""
         value = self.values.get(key, default)
-        text = plain_name(str(value))
-        if type(value) not in {str, int} or not text.isprintable():
+        if type(value) is int and value.bit_length() < _INTEGER_BITS:
+            value = str(value)
+        text = plain_name(value) if isinstance(value, str) else None
+        if text is None or not text.isprintable():
             self.report(f"{key} must be one line of text in quotes")
         elif not text:
             self.report(f"{key} is missing")

@@ -10,21 +10,24 @@ from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
+import trio
+
 from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
 from gateway.fiscal.formats import JsonObject, canonical_json, format_timestamp
 from gateway.fiscal.payments import build_payments
 from gateway.fiscal.phases import RecordAccepted, RecordRejected
-from gateway.fiscal.protocol import classify_response
+from gateway.fiscal.protocol import classify_response, is_processing
 from gateway.fiscal.receipt import NamedLine, build_receipt
 from gateway.fiscal.records import Declared
 from gateway.fiscal.replay_hash import replay_hash
-from gateway.fiscal.resources import ApiResource, retry
+from gateway.fiscal.resources import ApiResource, retry, send
 from gateway.fiscal.settings import ResolvedId, Settings
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, Tender
 from mesh.errors import PeerError
 from mesh.views.register.vat import net_amount
 
+_POLLS_MAX: Final = 10
 _ALPHABETS_DIFFER: Final = frozenset("+/-_")
 """A hash without these characters (about one in four) is identical in both base64 alphabets."""
 
@@ -138,9 +141,21 @@ class ProbeSession:
         entry = f"probe/{next(self._serials)}"
         response = await self.exchange("POST", "/records", {"content": content, "metadata": {"entry": entry}}, headers)
         outcome = classify_response(response.status, response.body)
+        if isinstance(outcome, RecordAccepted) and is_processing(response.content):
+            outcome = await self._await_completion(response.content["id"]) or outcome
         if not isinstance(outcome, RecordAccepted):
             return ProbeResponse(outcome.message if isinstance(outcome, RecordRejected) else response.message)
         self.accepted[entry] = bool(headers)
         record = ApiResource(response.body)
         links = {name: record.text(name.value, "id") for name in ResolvedId if record.text(name.value, "id")}
         return ProbeResponse("", outcome.signature, {ResolvedId.ID: outcome.record_id, **links})
+
+    async def _await_completion(self, record_id: object) -> RecordRejected | None:
+        """Poll a record that may still fail, and return its rejection if it does."""
+        for pause_s in range(_POLLS_MAX):
+            await trio.sleep(pause_s)
+            record = await send(self.client, "GET", f"/records/{record_id}")
+            if record.text("mode") != "PROCESSING":
+                outcome = classify_response(200, record.body)
+                return outcome if isinstance(outcome, RecordRejected) else None
+        raise ProbeFailed(f"record {record_id} stays PROCESSING. Run the probe again")

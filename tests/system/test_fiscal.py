@@ -30,6 +30,7 @@ COMPANY: Final = """
 legal_name = "Riverside Festival SAS"
 trade_name = "Riverside"
 siren = "123456782"
+fiscal_year_ends = "12-31"
 address = { number = "12", street = "quai de Saône", postcode = "69002", city = "Lyon" }
 proof = "SELF_ATTESTATION"
 [[location]]

@@ -82,6 +82,7 @@ def test_released_file_is_told_every_field_to_add():
         ('"Main site"', f'"{"x" * 33}"', "name must have 1 to 32 characters"),
         ('"Riverside"', "[7]", "trade_name must be one line of text"),
         ('"Riverside"', '"a\\nb"', "trade_name must be one line of text"),
+        pytest.param('"Riverside"', "0x" + "f" * 5000, "trade_name must be one line of text", id="huge integer"),
         ('"Riverside"', '" "', "trade_name is missing"),
         ('["Bar A"]', '["Bar A", "Bar A "]', "must be unique"),
         ('["Bar A"]', '"Bar A"', "must be a list"),

@@ -26,9 +26,10 @@ def probe(tmp_path, monkeypatch, **settings):
         for variant, alphabet in product(HashVariant, Base64Alphabet)
     ]
     + [
-        {"replay_hash": "hmac", "replay_base64": "url", "replay_record": reference.value, "resolved_id": field.value}
+        {"replay_record": reference.value, "resolved_id": field.value}
         for reference, field in product(ReplayRecord, ResolvedId)
-    ],
+    ]
+    + [{"replay_hash": "hmac", "replay_base64": "url"}],
     ids=lambda settings: "-".join(settings.values()),
 )
 def test_settings_are_detected_and_saved(tmp_path, monkeypatch, settings):
@@ -59,3 +60,11 @@ def test_only_the_deliberately_invalid_record_violates_the_schema(tmp_path, monk
     lines = map(json.loads, (tmp_path / "answers.jsonl").read_text("utf-8").splitlines())
     (invalid,) = (line for line in lines if "type" in line["sent"] and first_violation("record", line["sent"]))
     assert "place of a refused record" in invalid["question"]
+
+
+def test_unwritable_transcript_is_reported_before_anything_is_sent(tmp_path, monkeypatch):
+    account = Account(tmp_path, monkeypatch)
+    account.set_up()
+    account.requests.clear()
+    assert "cannot be written" in account.run("probe", "--answers", tmp_path / "missing" / "answers", fails=True)
+    assert not account.requests

@@ -3,9 +3,16 @@
 import json
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
+from gateway.fiscal.payments import build_payments
 from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt, system_vat_codes, vat_codes
-from mesh.entries.sale import LineKind, OrderLine
+from gateway.fiscal.settings import WristbandPayment
+from gateway.fiscal_schema import first_violation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, OrderLine, Tender
+from mesh.limits import AMOUNT_MINOR_MAX, SALE_TENDERS_MAX
 
 CODES = VatCodes({2000: "STANDARD", 1000: "REDUCED_1"}, "NOT_SUBJECT")
 BEER = OrderLine(LineKind.GOODS, 1, 1, 650, 0, 0, 2000, 650, 542)
@@ -64,3 +71,26 @@ def test_system_without_exemptions_refuses_only_exempt_lines():
 )
 def test_breakdown_has_one_row_per_code_even_for_zero_totals(lines, rows):
     assert [(row["code"], row["exclusive"]) for row in receipt(*lines)["breakdown"]] == rows
+
+
+AMOUNTS = st.integers(-AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)
+LINES = st.builds(
+    OrderLine,
+    kind=st.sampled_from(LineKind),
+    product=st.just(1),
+    quantity=AMOUNTS,
+    unit_minor=AMOUNTS,
+    discount_minor=st.integers(0, AMOUNT_MINOR_MAX),
+    reason=st.just(0),
+    rate=st.sampled_from([None, 0, 1000, 2000]),
+    gross_minor=AMOUNTS,
+    net_minor=st.none() | AMOUNTS,
+)
+REFERENCES = st.binary() | st.from_regex(rb"[*0-9]{0,21}( A1)?", fullmatch=True) | st.just(b"6" * 20)
+TENDERS = st.builds(Tender, st.sampled_from(PaymentMethod), AMOUNTS, REFERENCES)
+
+
+@given(st.lists(LINES, min_size=1), st.lists(TENDERS, max_size=SALE_TENDERS_MAX), st.sampled_from(WristbandPayment))
+def test_every_sale_that_a_log_can_hold_satisfies_the_schema(lines, tenders, wristband):
+    body = {**receipt(*lines), "payments": build_payments(tenders, wristband)}
+    assert first_violation("receipt", {"type": "RECEIPT", "document": {"number": "1"}, **body}) is None

@@ -1,6 +1,7 @@
 """`tapmesh fiscal setup`: its requests, and reruns after failures, changes and moves."""
 
 import json
+import shutil
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,8 @@ import trio
 from gateway.fiscal import service, setup
 from gateway.fiscal.company import EXAMPLE
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.version import VERSION
 from tests.factory import Venue
 from tests.fiscal_account import Account, PowerCut
@@ -174,22 +177,21 @@ def test_successor_of_an_unknown_decommissioned_system_counts_as_preexisting(acc
     assert system.generation == 1 and preexisting(account) == {system.id}
 
 
-def test_interrupted_reset_completes_even_if_setup_runs_in_between(account):
+@pytest.mark.parametrize("last_request", ["PATCH", "POST /systems"])
+def test_interrupted_reset_completes_even_if_setup_runs_in_between(account, last_request):
     account.set_up()
-    change(account, account.resources("systems")[0], state="DECOMMISSIONED")
-    assert "fiscal reset" in account.set_up() and account.counts() == [1, 1, 1, 1]
+    SqliteLedger(account.machine / DATABASE_FILE, account.venue.root).close()
+    state, account.requests = account.state, []
+    shutil.copytree(account.machine, account.directory / "before")
+    account.run("reset", "Bar A")
+    request = next(index for index, request in enumerate(account.requests) if request.startswith(last_request))
+    account.state, account.machine = state, account.directory / "before"
 
-    async def provision_twice():
-        provisioner = setup.Setup(account.venue.root.venue_id, lambda _: None)
-        with account.outbox() as outbox:
-            client, location = (
-                service.load_client_factory(outbox, account.machine).client(),
-                account.resources("locations"),
-            )
-            await provisioner.decommission(client, outbox.systems()[0].id)
-            return {(await provisioner.ensure_system(client, "Bar A", location[0].id, 1)).id for _ in range(2)}
-
-    assert trio.run(provision_twice) == {account.resources("systems")[1].id}
+    cut_power(account, request, lambda: account.run("reset", "Bar A"))
+    assert "fiscal reset" in account.set_up()
+    account.run("reset", "Bar A")
+    assert [system.state for system in account.resources("systems")] == ["DECOMMISSIONED", "COMMISSIONED"]
+    assert [system.is_decommissioned for system in stored_systems(account)] == [True, False]
 
 
 def test_upgrade_is_declared_once(account, monkeypatch):
