@@ -11,19 +11,22 @@ import trio
 
 from mesh.demo.acts import LOOPBACK_OPTIONS
 from mesh.demo.event import LOOPBACK, format_money
-from mesh.demo.fiscal_event import FIELD, REGISTERS, VILLAGE, FiscalEvent, set_up, set_up_company
-from mesh.demo.processes import ChildProcess, DemoFailed, LineMatcher, OutputLine, ProcessGroup, event, run
+from mesh.demo.fiscal_event import FIELD, REGISTERS, VILLAGE, VOUCHER_MINOR, FiscalEvent, set_up, set_up_company
+from mesh.demo.fiscal_printer import DemoPrinter
+from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, LineMatcher, OutputLine, ProcessGroup, event, run
 from mesh.demo.shifted_clock import set_clock_offset
 from mesh.demo.stage import Stage
 
 BURNT_BAR: Final = "Bar C"
 NEIGHBOUR: Final = "Bar B"
+PRINTING_BAR: Final = "Bar A"
 API: Final = "Fiscal API"
 CALL_MS: Final = 200
 """Reported latency of the real API. It slows the replay enough to kill the agent partway through."""
 _SOLD_ONLINE: Final = 1
 """Sales per register before the outage."""
 _REPLICATION_S_MAX: Final = 30.0
+_DECLARATION_S_MAX: Final = 90.0
 
 
 @dataclass(slots=True)
@@ -40,31 +43,39 @@ class FiscalDemo:
     undeclared: int = 0
     """Number of the burnt register's sales that had not reached the API."""
     pending_at_kill: int = 0
-    """Number of sales that had not reached the API when the agent was killed."""
+    """Number of receipts and copies that had not reached the API when the agent was lost."""
     warned: set[str] = field(default_factory=set)
     """Registers that asked for a network or a courier."""
     reopened: set[str] = field(default_factory=set)
     """Registers that later learned that all their sales were declared."""
+    refunds: list[tuple[str, int, int]] = field(default_factory=list)
+    """(register, receipt number, number of the original receipt) of each partial refund."""
+    copies: list[tuple[str, int, int]] = field(default_factory=list)
+    """(register, receipt number, copy number) of each reprint that came out of the printer."""
+    exempt: list[tuple[str, int]] = field(default_factory=list)
+    """(register, receipt number) of the sales that were scripted to have a deposit or a tip."""
     _upstream: str = ""
+    _printer: DemoPrinter = field(default_factory=DemoPrinter)
+
+    def paid(self, name: str) -> list[dict[str, Any]]:
+        """Return the `paid` event of each sale and refund that the register displayed."""
+        return [line.fields for line in self.registers[name].output if line.event == "paid"]
 
     def sold(self, name: str) -> list[tuple[int, int]]:
-        """Return (receipt number, amount) for each sale that the register displayed."""
-        paid = (line.fields for line in self.registers[name].output if line.event == "paid")
-        return [(sale["receipt"], sale["amount_minor"]) for sale in paid]
+        """Return (receipt number, amount) for each of them."""
+        return [(sale["receipt"], sale["amount_minor"]) for sale in self.paid(name)]
 
     # -- The acts --------------------------------------------------------------------------------------------------
 
     async def before_doors(self) -> None:
         """Set up the venue, the settlement service, a mock fiscal API and the agent that declares sales to it."""
-        self.stage.act("0. Before doors: a festival in France, where every sale is declared to the tax office")
-        self.stage.narrate("The tax office's API is simulated, so nothing is really declared.")
+        self.stage.act("0. Before doors: a festival in France, where every sale must enter a fiscal journal")
+        self.stage.narrate("An agent sends each sale to a fiscal API. Here that is a strict mock: nothing is declared.")
         self.stage.narrate("The demo advances its processes' clocks, so the day takes a minute.")
         await set_up(self.event)
-        api = await self.children.start(API, "--port", "0", "--json", module="gateway.fiscal_trial")
-        self.others[API] = api
-        listening = (await api.expect(event("listening"), "it is listening")).fields
-        address = f"http://{LOOPBACK}:{listening['port']}"
-        await set_up_company(self.event, address, listening["group"]["key"], listening["group"]["secret"])
+        await self._printer.start(self.children.nursery)
+        self.others[API] = await self.children.start(API, "--port", "0", "--json", module="gateway.fiscal_trial")
+        await self._set_up_agent()
         service = await self._start("Settlement", "settlement", "run", "--listen", f"{LOOPBACK}:0", "--json")
         self._upstream = service.fields["address"]
         await self._start("Agent", "fiscal", "run", "--json")
@@ -76,23 +87,36 @@ class FiscalDemo:
         async with trio.open_nursery() as nursery:
             for name in REGISTERS:
                 nursery.start_soon(self._start_register, name)
-        for name in REGISTERS:
-            await self._sell(name, _SOLD_ONLINE)
+        await self._sell_exempt(PRINTING_BAR, "order 2 Beer, 1 Crepe")
+        await self._print(1, copy=0)
+        self.stage.narrate(f"{PRINTING_BAR} sells a crepe and two beers with cup deposits, and prints the receipt.")
+        await self._check_out(NEIGHBOUR, "order 2 Crepe", f"voucher {self.event.voucher_number()}", "cash")
+        self.stage.narrate(f"{NEIGHBOUR} takes a voucher of {format_money(VOUCHER_MINOR)} and the rest in cash.")
+        await self._sell_exempt(BURNT_BAR, "order 1 Lemonade, tip 1.00")
+        self.stage.narrate(f"{BURNT_BAR} gets a tip.")
         await self._wait_until_declared()
         self.stage.narrate("Every sale reaches the journal within seconds.")
 
     async def lose_the_internet(self) -> None:
         self.stage.act("2. The internet connection fails")
         await self.others.pop("Gateway").stop()
+        await self._refund(PRINTING_BAR, 1, "crepe")
+        await self._print(1, copy=1)
+        self.stage.narrate(f"{PRINTING_BAR} refunds the crepe alone, and reprints the first receipt as a duplicate.")
+        await self._sell_exempt(NEIGHBOUR, "order 2 Cup back")
+        self.stage.narrate(f"{NEIGHBOUR} takes the two cups back and pays out their deposit.")
+        await self._check_out(BURNT_BAR, "order 2 Cider, 1 Lemonade", "cash")
         for name in REGISTERS:
-            await self._sell(name, 2)
+            await self._sell(name)
         self.stage.narrate("The bars keep selling and replicate each other's signed sales.")
 
     async def burn(self) -> None:
         """Destroy one register and its disk, after its neighbour has replicated its log."""
         await self._advance_clocks(5)
         self.stage.act(f"3. Five hours later, the register of {BURNT_BAR} burns")
-        await self._sell(BURNT_BAR, 2)
+        await self._sell(BURNT_BAR)
+        # One agent will declare the original, and its replacement this refund.
+        await self._refund(BURNT_BAR, 2, "lemonade")
         await self._wait_until_replicated()
         await self.registers[BURNT_BAR].kill()
         shutil.rmtree(self.event.device_directory(BURNT_BAR))
@@ -100,7 +124,7 @@ class FiscalDemo:
         offline = self.sold(BURNT_BAR)[_SOLD_ONLINE:]
         self.undeclared, amount = len(offline), format_money(sum(minor for _, minor in offline))
         self.stage.narrate(
-            f"{self.undeclared} of its sales were not declared yet, {amount}. {NEIGHBOUR} has a replica of each."
+            f"{self.undeclared} of its receipts, for {amount}, are not declared yet. {NEIGHBOUR} has a replica of each."
         )
         self.stage.narrate("An unreplicated sale would be lost, both to the venue and to the tax office.")
 
@@ -115,7 +139,8 @@ class FiscalDemo:
                 _fiscal_notice("a courier here by"), "a courier must come", since=marks[name]
             )
             self.warned.add(name)
-            await self._sell(name, 1)
+            await self._sell(name)
+        self.stage.narrate("The registers have warned their staff of the deadline, and are still selling.")
         await self._start("Courier", "courier", "run", "--zone", FIELD, *LOOPBACK_OPTIONS)
         for name in survivors:
             await self.others["Courier"].expect(event("in_step", peer=name), f"it is in sync with {name}")
@@ -125,25 +150,26 @@ class FiscalDemo:
         mark = await self.others["Courier"].send_line(f"walk {VILLAGE}")
         await self.others["Courier"].expect(event("in_step", peer="Village"), "it is in sync there", since=mark)
 
-    async def kill_the_agent(self) -> None:
-        """Kill the agent with a request in flight while it replays the offline sales, then restart it."""
-        self.stage.act("5. The agent is killed while it declares the offline sales")
+    async def lose_the_agent(self) -> None:
+        """Destroy the agent and its state with a replayed request in flight, then let a new agent take over."""
+        self.stage.act("5. The agent and its files are lost while it declares the offline sales")
         agent, api = self.others["Agent"], self.others[API]
-        # This register has two later sales, so the replay is unfinished whatever the other registers do.
+        # This register has two later receipts, so the replay is unfinished whatever the other registers do.
         middle = self.sold(BURNT_BAR)[2][0]
         await agent.expect(
             event("declared", register=BURNT_BAR, receipt=middle), f"receipt {middle} of {BURNT_BAR} is declared"
         )
         await api.expect(event("waits"), "a request is in flight", since=len(api.output))
         await agent.kill()
-        self.pending_at_kill = sum(map(len, map(self.sold, REGISTERS))) - sum(
-            system["sales"] for system in await self.journal()
-        )
-        self.stage.screen("Agent", "killed while a request was in flight", "red")
-        await self._start("Agent", "fiscal", "run", "--json")
+        shutil.rmtree(self.event.device_directory("Settlement") / "fiscal")
+        self.pending_at_kill = self._count_pending(await self.journal())
+        self.stage.screen("Agent", "lost while a request was in flight", "red")
+        self.stage.narrate(f"{self.pending_at_kill} receipts and copies are pending, and one request is unanswered.")
+        await self._set_up_agent()
+        await self._start("Agent", "fiscal", "run", "--take-over", "--json")
         await self._wait_until_declared()
-        self.stage.narrate(f"{self.pending_at_kill} sales were pending. The agent restarts and resumes.")
-        self.stage.narrate("It retries unconfirmed requests with the same idempotency key, so none is duplicated.")
+        self.stage.narrate("A new agent runs 'fiscal setup' and 'fiscal run --take-over'.")
+        self.stage.narrate("It reads the API's journal, and sends only what is missing there.")
 
     async def internet_is_back(self) -> None:
         """Reconnect the gateway and wait for the registers to clear their warnings."""
@@ -157,8 +183,9 @@ class FiscalDemo:
                 _fiscal_notice("orders as usual"), "all sales are declared", since=marks[name]
             )
             self.reopened.add(name)
-            await self._sell(name, 1)
+            await self._sell(name)
         await self._wait_until_declared()
+        self.stage.narrate("The registers learn that their sales are declared, clear their warnings and sell on.")
 
     # -- Helpers ---------------------------------------------------------------------------------------------------
 
@@ -184,19 +211,40 @@ class FiscalDemo:
         (self.registers if name in REGISTERS else self.others)[name] = child
         return await child.expect(event("ready"), "it is ready")
 
+    async def _set_up_agent(self) -> None:
+        api = (await self.others[API].expect(event("listening"), "it is listening")).fields
+        address = f"http://{LOOPBACK}:{api['port']}"
+        await set_up_company(self.event, address, api["group"]["key"], api["group"]["secret"])
+
     async def _start_register(self, name: str) -> None:
-        await self._start(name, "reader", "run", "--zone", FIELD, "--device", "none", *LOOPBACK_OPTIONS)
+        printer = ("--printer", self._printer.address) if name == PRINTING_BAR else ()
+        await self._start(name, "reader", "run", "--zone", FIELD, "--device", "none", *printer, *LOOPBACK_OPTIONS)
         await self.registers[name].send_line("float 100")
 
     async def _start_gateway(self, name: str, zone: str) -> None:
         await self._start(name, "gateway", "run", "--zone", zone, "--upstream", self._upstream, *LOOPBACK_OPTIONS)
 
-    async def _sell(self, name: str, sales: int) -> None:
+    async def _check_out(self, name: str, *commands: str) -> int:
+        """Type an order and its payments, and return the receipt number."""
         register = self.registers[name]
-        for _ in range(sales):
-            mark = await register.send_line(self.event.random_order())
-            await register.send_line("cash")
-            await register.expect(event("paid"), "a guest has paid", since=mark)
+        mark = await register.send_line("\n".join(commands))
+        receipt: int = (await register.expect(event("paid"), f"'{commands[0]}' is paid", since=mark)).fields["receipt"]
+        return receipt
+
+    async def _sell(self, name: str) -> None:
+        await self._check_out(name, self.event.random_order(), "cash")
+
+    async def _sell_exempt(self, name: str, order: str) -> None:
+        self.exempt.append((name, await self._check_out(name, order, "cash")))
+
+    async def _refund(self, name: str, original: int, product: str) -> None:
+        self.refunds.append((name, await self._check_out(name, f"back {original} {product}", "cash"), original))
+
+    async def _print(self, receipt: int, copy: int) -> None:
+        await self.registers[PRINTING_BAR].send_line(f"print {receipt}")
+        await self._printer.take_receipt()
+        if copy:
+            self.copies.append((PRINTING_BAR, receipt, copy))
 
     async def _advance_clocks(self, hours: int) -> None:
         """Set all clocks to `hours` after the start. The API goes first because it rejects future timestamps."""
@@ -220,20 +268,28 @@ class FiscalDemo:
             return
         raise DemoFailed(f"{NEIGHBOUR} has {self.replicated} of the {len(sold)} sales of {BURNT_BAR}")
 
+    def _count_pending(self, journal: list[dict[str, Any]]) -> int:
+        declared = sum(system["sales"] + system["corrections"] + system["copies"] for system in journal)
+        return sum(len(self.sold(name)) for name in REGISTERS) + len(self.copies) - declared
+
     async def _wait_until_declared(self) -> None:
-        """Wait until the API has every sale, has nothing pending, and the agent has recorded that."""
-        api, sold = self.others[API], sum(map(len, map(self.sold, REGISTERS)))
-        while True:
-            mark = len(api.output)
-            systems = await self.journal()
-            is_open = any(system["open_intentions"] or system["still_to_replay"] for system in systems)
-            if sum(system["sales"] for system in systems) >= sold and not is_open:
-                break
-            await api.expect(event("answered"), "it was sent a record", since=mark)
-        for name in REGISTERS:
-            last = event("declared", register=name, receipt=self.sold(name)[-1][0])
-            if not any(map(last, self.children.history)):  # The killed agent may already have reported it.
-                await self.others["Agent"].expect(last, f"all sales of {name} are declared")
+        """Wait until the API has as many receipts and copies as the registers made, and no unfinished record."""
+        api = self.others[API]
+        with trio.move_on_after(_DECLARATION_S_MAX):
+            while True:
+                mark = len(api.output)
+                journal = await self.journal()
+                if self._count_pending(journal) <= 0 and not any(map(is_unfinished, journal)):
+                    return
+                if await api.wait_for(WAIT_S_MAX, event("answered"), since=mark) is None:
+                    break
+        errors = [line.fields["text"] for line in self.others["Agent"].output if line.event == "trouble"]
+        raise DemoFailed("; ".join(["the agent did not declare every sale", *errors[-1:]]))
+
+
+def is_unfinished(system: dict[str, Any]) -> bool:
+    """True if a system's journal has an open intention or an incomplete replay."""
+    return bool(system["open_intentions"] or system["still_to_replay"])
 
 
 def _fiscal_notice(fragment: str) -> LineMatcher:

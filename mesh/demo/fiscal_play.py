@@ -13,13 +13,16 @@ from typing import Any, Final
 import trio
 
 from mesh.demo.event import format_money
-from mesh.demo.fiscal_acts import API, BURNT_BAR, FiscalDemo
+from mesh.demo.fiscal_acts import API, BURNT_BAR, FiscalDemo, is_unfinished
 from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
 from mesh.demo.processes import ChildProcess, OutputLine, ProcessGroup
 from mesh.demo.stage import Stage, open_stage
 
 PANELS: Final = (*REGISTERS, "Courier", "Agent", API)
 _COLOURS: Final = {"paid": "green", "fiscal": "yellow", "trouble": "red"}
+_RECEIPTS: Final = ("RECEIPT", "CORRECTION")
+"""Operations that declare a sale or a partial refund."""
+_EXEMPT: Final = "NOT_SUBJECT"
 SalesByRegister = Mapping[str, list[tuple[int, int]]]
 """(receipt number, amount) pairs in order of sale, by register name."""
 
@@ -36,8 +39,8 @@ class FiscalDemoResult:
         sold, declared = self.figures["sold"], self.figures["declared"]
         equal = "=" if sold == declared else "IS NOT"
         return (
-            f"sold {sold['sales']} for {format_money(sold['amount_minor'])} {equal} "
-            f"journal {declared['sales']} for {format_money(declared['amount_minor'])}"
+            f"registers: {sold['sales']} receipts for {format_money(sold['amount_minor'])} {equal} "
+            f"journal: {declared['sales']} receipts for {format_money(declared['amount_minor'])}"
         )
 
 
@@ -55,7 +58,7 @@ async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
                     demo.lose_the_internet,
                     demo.burn,
                     demo.courier_comes,
-                    demo.kill_the_agent,
+                    demo.lose_the_agent,
                     demo.internet_is_back,
                 ):
                     await act()
@@ -70,19 +73,20 @@ async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
 def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:
     """Check the API's journal against the sales that the registers displayed."""
     sold = {name: demo.sold(name) for name in REGISTERS}
-    declared = {systems[system["system"]]: _receipts(system["records"]) for system in journal}
+    records = {systems[system["system"]]: system["records"] for system in journal}
+    declared = {name: _receipts(rows) for name, rows in records.items()}
     survivors = {name for name in REGISTERS if name != BURNT_BAR}
+    is_burnt_bar_saved = declared.get(BURNT_BAR) == sold[BURNT_BAR] and demo.replicated == len(sold[BURNT_BAR])
     checks = {
         "every sale is in the server's journal, and none is there twice": _sorted(declared) == _sorted(sold),
         "the sales of each register are there in the order in which it made them": declared == sold,
         "every chain of signatures is unbroken, by the server's own check": all(
             system["is_unbroken"] for system in journal
         ),
-        "nothing is left open or still to be replayed": not any(
-            system["open_intentions"] or system["still_to_replay"] for system in journal
-        ),
-        f"the sales of {BURNT_BAR} are there, although its board burnt": declared.get(BURNT_BAR) == sold[BURNT_BAR]
-        and demo.replicated == len(sold[BURNT_BAR]),
+        "nothing is left open or still to be replayed": not any(map(is_unfinished, journal)),
+        "no record was rejected": not any(system["rejected"] for system in journal),
+        **_check_contents(demo, records),
+        f"the sales of {BURNT_BAR} are there, although its board burnt": is_burnt_bar_saved,
         "the agent was killed while sales were still to be replayed": demo.pending_at_kill > 0,
         "the other registers asked for a courier in time, and never stopped selling": demo.warned
         == demo.reopened
@@ -93,23 +97,54 @@ def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[st
         "declared": _sum(declared),
         "registers": {name: {"sold": len(sold[name]), "declared": len(declared.get(name, []))} for name in REGISTERS},
         "replayed": sum(
-            row["is_replayed"] and row["operation"] == "RECEIPT" for system in journal for row in system["records"]
+            row["is_replayed"] and row["operation"] in _RECEIPTS for system in journal for row in system["records"]
         ),
         "saved_from_burnt_board": demo.undeclared,
         "to_come_when_agent_was_killed": demo.pending_at_kill,
+        "refunds": len(demo.refunds),
+        "copies": len(demo.copies),
         "checks": checks,
         "ok": all(checks.values()),
     }
     return FiscalDemoResult(figures, checks)
 
 
-def _receipts(records: list[dict[str, Any]]) -> list[tuple[int, int]]:
-    """Return (receipt number, amount) per sale. The receipt number is the document number's suffix."""
-    return [
-        (int(record["number"].rpartition("-")[2]), int(Decimal(record["total"]) * 100))
-        for record in records
-        if record["operation"] == "RECEIPT"
+def _check_contents(demo: FiscalDemo, records: Mapping[str, list[dict[str, Any]]]) -> dict[str, bool]:
+    """Check that deposits, tips, vouchers, refunds and reprints were declared as such."""
+    rows = [(name, row) for name in REGISTERS for row in records.get(name, [])]
+    exempt = {(name, _number(row["number"])) for name, row in rows if _EXEMPT in row["vat_codes"]}
+    vouchers = [(name, _number(row["number"])) for name, row in rows if "VOUCHER" in row["payments"]]
+    paid_by_voucher = [
+        (name, sale["receipt"])
+        for name in REGISTERS
+        for sale in demo.paid(name)
+        if any(tender["kind"] == "voucher" for tender in sale["tenders"])
     ]
+    refunds = [
+        (name, _number(row["number"]), _number(row["refers_to"]))
+        for name, row in rows
+        if row["operation"] == "CORRECTION"
+    ]
+    copies = [
+        (name, _number(row["refers_to"]), int(row["copy"])) for name, row in rows if row["operation"] == "DUPLICATE"
+    ]
+    return {
+        "cup deposits and the tip are declared as exempt from VAT": exempt >= set(demo.exempt),
+        "the voucher is declared as a payment by voucher": vouchers == paid_by_voucher,
+        "each partial refund is a correction of its original receipt": sorted(refunds) == sorted(demo.refunds),
+        "the reprint is declared once, as a numbered duplicate": copies == demo.copies,
+    }
+
+
+def _receipts(records: list[dict[str, Any]]) -> list[tuple[int, int]]:
+    """Return (receipt number, amount) for each sale and partial refund."""
+    receipts = (record for record in records if record["operation"] in _RECEIPTS)
+    return [(_number(record["number"]), int(Decimal(record["total"]) * 100)) for record in receipts]
+
+
+def _number(document_number: str) -> int:
+    """Return the receipt number, which is the document number's suffix."""
+    return int(document_number.rpartition("-")[2])
 
 
 def _sorted(sales: SalesByRegister) -> dict[str, list[tuple[int, int]]]:
@@ -133,14 +168,16 @@ def _panel_line(line: OutputLine) -> str | None:
     fields = line.fields
     match line.event:
         case "paid":
-            return f"receipt {fields['receipt']}: {format_money(fields['amount_minor'])} in cash"
+            methods = " and ".join(tender["kind"] for tender in fields["tenders"])
+            return f"receipt {fields['receipt']}: {format_money(fields['amount_minor'])}, {methods}"
         case "fiscal":
             return str(fields["text"]).partition(". ")[0]
         case "trouble":
             return str(fields["text"])
         case "declared":
             backlog = f", {fields['waiting']} to go" if fields["waiting"] else ""
-            return f"{fields['register']}, receipt {fields['receipt']}: in the journal{backlog}"
+            document = "copy of receipt" if fields.get("copy") else "receipt"
+            return f"{fields['register']}, {document} {fields['receipt']}: in the journal{backlog}"
         case "clock":
             return f"it is {fields['now'].replace('T', ' ')[:16]} UTC"
         case "walked":

@@ -118,4 +118,5 @@ def test_journal_has_every_sale_once_after_a_day_of_trouble(tmp_path: Path) -> N
     figures = play(tmp_path, "--seed", "8", "--fiscal")
     assert figures["ok"], figures["checks"]
     assert figures["sold"] == figures["declared"]
+    assert (figures["sold"]["sales"], figures["refunds"], figures["copies"]) == (15, 2, 1)
     assert figures["saved_from_burnt_board"] > 0 and figures["to_come_when_agent_was_killed"] > 0

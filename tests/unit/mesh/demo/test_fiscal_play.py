@@ -14,30 +14,38 @@ from mesh.demo.fiscal_play import FiscalDemoResult, compare
 from mesh.demo.processes import ChildProcess, OutputLine
 from mesh.demo.stage import SilentStage
 
-SALES = 3
+SALES = [(1, 650, "cash"), (2, 500, "voucher"), (3, -450, "cash")]
 
 
 def finished_demo():
-    """A day on which each register made three sales of EUR 6.50."""
+    """A day on which each register had a deposit, a voucher, a partial refund and a reprint."""
     day = FiscalDemo(FiscalEvent(Path(), random.Random(1)), SilentStage(), None)
     for name in REGISTERS:
         child = ChildProcess(name, None, lambda _child, _line: None)
-        fields = ({"event": "paid", "receipt": 1 + at, "amount_minor": 650} for at in range(SALES))
-        child.output = [OutputLine(0.0, event) for event in fields]
+        child.output = [
+            OutputLine(0.0, {"event": "paid", "receipt": receipt, "amount_minor": minor, "tenders": [{"kind": kind}]})
+            for receipt, minor, kind in SALES
+        ]
         day.registers[name] = child
-    day.replicated, day.pending_at_kill = SALES, 2
+        day.exempt.append((name, 1))
+        day.refunds.append((name, 3, 1))
+        day.copies.append((name, 1, 1))
+    day.replicated, day.pending_at_kill = len(SALES), 2
     day.warned = day.reopened = set(REGISTERS) - {BURNT_BAR}
     return day
 
 
 def journal():
     """Build the mock API's journal for that day."""
+    plain = {"operation": "RECEIPT", "payments": [], "vat_codes": [], "is_replayed": True}
     records = [
-        {"operation": "RECEIPT", "number": f"BAR-AAAAAAAA-{1 + at:06}", "total": "6.50", "is_replayed": True}
-        for at in range(SALES)
+        plain | {"number": "BAR-000001", "total": "6.50", "vat_codes": ["STANDARD", "NOT_SUBJECT"]},
+        plain | {"number": "BAR-000002", "total": "5.00", "payments": ["VOUCHER"]},
+        plain | {"operation": "CORRECTION", "number": "BAR-000003", "total": "-4.50", "refers_to": "BAR-000001"},
+        plain | {"operation": "DUPLICATE", "copy": "1", "refers_to": "BAR-000001"},
     ]
-    system = {"is_unbroken": True, "open_intentions": 0, "still_to_replay": 0}
-    return [{**system, "system": name, "records": list(records)} for name in REGISTERS]
+    system = {"is_unbroken": True, "open_intentions": 0, "still_to_replay": 0, "rejected": []}
+    return [{**system, "system": name, "records": [dict(record) for record in records]} for name in REGISTERS]
 
 
 def failed_checks(systems):
@@ -53,14 +61,20 @@ def test_complete_journal_passes_every_check():
 @pytest.mark.parametrize(
     "corrupt",
     [
-        lambda system: system["records"].pop(),
-        lambda system: system["records"].append(system["records"][0]),
-        lambda system: system["records"].reverse(),
-        lambda system: system["records"].insert(0, {**system["records"].pop(0), "total": "6.51"}),
-        lambda system: system.update(is_unbroken=False),
-        lambda system: system.update(still_to_replay=1),
+        pytest.param(lambda system: system["records"].pop(1), id="lost"),
+        pytest.param(lambda system: system["records"].append(system["records"][0]), id="twice"),
+        pytest.param(lambda system: system["records"].reverse(), id="order"),
+        pytest.param(lambda system: system["records"][0].update(total="6.51"), id="amount"),
+        pytest.param(lambda system: system["records"][0].update(vat_codes=["STANDARD"]), id="taxed deposit"),
+        pytest.param(lambda system: system["records"][1].update(payments=["CASH"]), id="voucher as cash"),
+        pytest.param(lambda system: system["records"][2].update(operation="RECEIPT"), id="unlinked refund"),
+        pytest.param(lambda system: system["records"][2].update(refers_to="BAR-000002"), id="wrong original"),
+        pytest.param(lambda system: system["records"].pop(), id="copy lost"),
+        pytest.param(lambda system: system["records"].append(system["records"][3]), id="copy twice"),
+        pytest.param(lambda system: system.update(rejected=[{}]), id="rejected"),
+        pytest.param(lambda system: system.update(is_unbroken=False), id="chain"),
+        pytest.param(lambda system: system.update(still_to_replay=1), id="unfinished"),
     ],
-    ids=["lost", "twice", "order", "amount", "chain", "unfinished"],
 )
 def test_each_journal_fault_fails_a_check(corrupt):
     systems = journal()

@@ -1,0 +1,45 @@
+"""A simulated ESC/POS printer on loopback, for the fiscal demo."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from mesh.demo.event import LOOPBACK
+from mesh.demo.processes import WAIT_S_MAX, DemoFailed
+
+_STATUS_REQUEST: Final = re.compile(rb"\x10\x04[\x01-\x04]")
+_READY: Final = b"\x12"
+_CUT: Final = b"\x1dVB\x00"
+
+
+class DemoPrinter:
+    """A printer that is always ready, and counts the receipts that it cuts."""
+
+    def __init__(self) -> None:
+        self.address = ""
+        self._cuts = trio.Semaphore(0)
+
+    async def start(self, nursery: trio.Nursery) -> None:
+        (listener,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
+        self.address = f"{LOOPBACK}:{listener.socket.getsockname()[1]}"
+        nursery.start_soon(trio.serve_listeners, self._serve, [listener])
+
+    async def take_receipt(self) -> None:
+        """Wait for the next receipt, or raise :class:`DemoFailed`."""
+        with trio.move_on_after(WAIT_S_MAX):
+            await self._cuts.acquire()
+            return
+        raise DemoFailed("the printer received no receipt")
+
+    async def _serve(self, stream: trio.SocketStream) -> None:
+        job = b""
+        with suppress(trio.BrokenResourceError):
+            async for data in stream:
+                had_cut, job = _CUT in job, job + data
+                if _CUT in job and not had_cut:
+                    self._cuts.release()
+                await stream.send_all(_READY * len(_STATUS_REQUEST.findall(data)))
