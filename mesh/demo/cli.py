@@ -94,7 +94,7 @@ def _run_fiscal_demo(seed: int, stage: Stage, *, as_json: bool) -> None:
         else:
             echo("")
             for name, passed in result.checks.items():
-                echo(f"{'  held' if passed else 'FAILED'}  {name}")
+                echo(f"{'passed' if passed else 'FAILED'}  {name}")
             echo(result.last_line)
         failed = [name for name, passed in result.checks.items() if not passed]
         if failed:

@@ -11,6 +11,7 @@ from typing import Final
 
 import trio
 
+from mesh.core.currency import currency_of
 from mesh.core.kinds import Role
 from mesh.demo.processes import DemoFailed, run
 from mesh.shell.identity.enrolment import make_device
@@ -150,4 +151,4 @@ def _reserve_port(port: int) -> bool:
 
 
 def format_money(minor: int) -> str:
-    return f"{CURRENCY} {minor // 100}.{minor % 100:02}"
+    return currency_of(CURRENCY).format(minor)

@@ -98,7 +98,7 @@ class FiscalDemo:
         self.stage.narrate("Every sale reaches the journal within seconds.")
 
     async def lose_the_internet(self) -> None:
-        self.stage.act("2. The internet connection fails")
+        self.stage.act("2. The internet connection fails, and stays down for 23 hours")
         await self.others.pop("Gateway").stop()
         await self._refund(PRINTING_BAR, 1, "crepe")
         await self._print(1, copy=1)
@@ -164,12 +164,12 @@ class FiscalDemo:
         shutil.rmtree(self.event.device_directory("Settlement") / "fiscal")
         self.pending_at_kill = self._count_pending(await self.journal())
         self.stage.screen("Agent", "lost while a request was in flight", "red")
-        self.stage.narrate(f"{self.pending_at_kill} receipts and copies are pending, and one request is unanswered.")
+        self.stage.narrate(f"{self.pending_at_kill} receipts and copies are pending, and a request is unanswered.")
+        self.stage.narrate("A new agent runs 'fiscal setup' and 'fiscal run --take-over'.")
         await self._set_up_agent()
         await self._start("Agent", "fiscal", "run", "--take-over", "--json")
         await self._wait_until_declared()
-        self.stage.narrate("A new agent runs 'fiscal setup' and 'fiscal run --take-over'.")
-        self.stage.narrate("It reads the API's journal, and sends only what is missing there.")
+        self.stage.narrate("It has read the API's journal, and sent only what was missing there.")
 
     async def internet_is_back(self) -> None:
         """Reconnect the gateway and wait for the registers to clear their warnings."""
