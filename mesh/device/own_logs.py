@@ -46,13 +46,17 @@ class OpenLogs:
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
-        self.money_flags = LogFlag(0)
-        """Further flags for the money logs that are opened from now on."""
+        self._money_flags = LogFlag(0)
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
         self._signer = signer
         self._prepared: dict[LogSlot, tuple[list[bytes], bytes]] = {}
         """By slot: the ids of the logs that a pre-signed genesis lists, and that genesis."""
+
+    def flag_money_logs(self, flags: LogFlag) -> None:
+        """Set flags in the genesis of each money log that is opened from now on."""
+        self._money_flags |= flags
+        self._prepared.pop(Lane.MONEY, None)
 
     def prepare(self, slot: LogSlot, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
         """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
@@ -71,7 +75,7 @@ class OpenLogs:
 
     def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
         lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, LogFlag.ACKNOWLEDGEMENTS)
-        flags |= LogFlag.READS_ACK_BATCHES | (self.money_flags if lane is Lane.MONEY else 0)
+        flags |= LogFlag.READS_ACK_BATCHES | (self._money_flags if lane is Lane.MONEY else 0)
         return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce), lane, known)
 
     def sign(

@@ -67,9 +67,12 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
     with ExitStack() as stack:
         old, printer = Reader(enrol(office, "Bar A", "reader"), stack), Printer(stack)
         assert "--siret" in old.start(printer.option, nfc=False).until("note")["text"]
+        old.program.kill()  # After a crash, the next log begins with the genesis that the warm-up signed.
+        old.start(printer.option, nfc=False)
         old.request("float 0", "drawer")
         sell(old, 12)
-        assert "VAT 20% of 10.00 net" in printer.print(old, "print")
+        original = printer.print(old, "print")
+        assert "VAT 20% of 10.00 net" in original and "DUPLICATA" not in original
         assert old.request("count 12", "report")["rates"] == [{"rate": 2000, "gross_minor": 1200, "net_minor": 1000}]
         old.request("close", "closed")
         assert "DUPLICATA 1" in printer.print(old, "print 1")

@@ -100,8 +100,8 @@ class LogWriter:
         self._logs.prepare(lane)
 
     def flag_money_logs(self, flags: LogFlag) -> None:
-        """Set flags in the genesis of each money log that this process prepares or opens from now on."""
-        self._logs.open.money_flags |= flags
+        """Set flags in the genesis of each money log that this process opens from now on."""
+        self._logs.open.flag_money_logs(flags)
 
     def head(self, lane: Lane) -> KnownHead | None:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""
