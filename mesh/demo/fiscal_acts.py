@@ -269,7 +269,7 @@ class FiscalDemo:
         raise DemoFailed(f"{NEIGHBOUR} has {self.replicated} of the {len(sold)} sales of {BURNT_BAR}")
 
     def _count_pending(self, journal: list[dict[str, Any]]) -> int:
-        declared = sum(system["sales"] + system["corrections"] + system["copies"] for system in journal)
+        declared: int = sum(system["sales"] + system["corrections"] + system["copies"] for system in journal)
         return sum(len(self.sold(name)) for name in REGISTERS) + len(self.copies) - declared
 
     async def _wait_until_declared(self) -> None:
