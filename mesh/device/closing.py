@@ -52,6 +52,11 @@ def is_close_overdue(views: DeviceViews, serial: int) -> bool:
     return any(part is not None and part.close is None and part.write_off is None for part in parts)
 
 
+def has_unknown_night_ended(views: DeviceViews) -> bool:
+    """Return True if a night has been archived whose sales have not arrived yet."""
+    return max((end.night for end in views.closes.night_ends()), default=0) > len(find_nights(views))
+
+
 def _current_part(views: DeviceViews, serial: int) -> DeviceNight | None:
     """A reader cannot tell which devices are running, so it assumes that all are, unless they were given up."""
     given_up = {*views.trust.revocations.serials(), *(entry.body.serial for entry in views.closes.write_offs())}

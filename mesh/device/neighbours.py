@@ -31,7 +31,7 @@ class Neighbours:
         self._own = own
         self._in_sync: set[int] = set()
         self._offsets_ms: dict[int, int] = {}
-        """How far each peer's clock is ahead of this device's, by serial. Former peers count until there is news."""
+        """Each peer's clock offset from this device's, by serial. Former peers count until there is news."""
         self._boot_ms = 0.0
         """The device's clock at monotonic zero, which changes when the clock is set or the machine is suspended."""
         self._links: dict[bytes, tuple[ContactType, float]] = {}

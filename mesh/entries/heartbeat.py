@@ -75,7 +75,7 @@ class Heartbeat:
     """The author promises another heartbeat within this time."""
     zone: str
     skew_s: int = 0
-    """How far the author's clock is ahead of its neighbours' clocks."""
+    """The offset of the author's clock from its neighbours' clocks; positive if it is ahead."""
     links: tuple[PeerLink, ...] = ()
     contacts: tuple[PastContact, ...] = ()
     """The contacts that ended since the previous heartbeat."""

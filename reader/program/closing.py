@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import Lane
-from mesh.device.closing import closing_drafts, is_close_final, is_close_overdue, is_closed
+from mesh.device.closing import closing_drafts, has_unknown_night_ended, is_close_final, is_close_overdue, is_closed
 from mesh.entries.end import UnfinishedTap
 from mesh.errors import LocalError
 from mesh.limits import REOPENING_LOGS_MAX
@@ -22,6 +23,7 @@ from reader.orders.intent import OpenIntent
 from reader.register.commands import RegisterReply
 
 POLL_S: Final = 1.0
+UNKNOWN_NIGHT_POLL_S: Final = 30.0
 CLOSE_QUOTA_SHARE_MAX: Final = 0.5
 """Each close costs a money log. Beyond this share of its quota, a reader no longer closes at another's request."""
 
@@ -87,10 +89,13 @@ class NightCloser:
 
     async def follow_night_ends(self, show: Callable[[RegisterReply], None]) -> None:
         """Close whenever a night in which this reader is still open has been archived."""
-        device, known = self._device, 0
+        device, known, recheck_at = self._device, 0, inf
         while True:
-            if known != (known := device.views.closes.night_end_count):
+            if known != (known := device.views.closes.night_end_count) or trio.current_time() >= recheck_at:
                 await device.precedence.yield_to_tap()
+                recheck_at = (
+                    trio.current_time() + UNKNOWN_NIGHT_POLL_S if has_unknown_night_ended(device.views) else inf
+                )
                 has_room = device.usage(Lane.MONEY).share < CLOSE_QUOTA_SHARE_MAX
                 if has_room and is_close_overdue(device.views, device.certificate.serial):
                     await _close(device, unfinished_taps(self._open_intents()), is_final=True)

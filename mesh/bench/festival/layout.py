@@ -62,7 +62,7 @@ class Manifest:
     sales_minor: int
     """Wristband sales less voids."""
     all_sales_minor: int
-    """The same by all payment methods."""
+    """Sales less refunds by all payment methods."""
     format: int = FORMAT
 
 

@@ -55,6 +55,11 @@ class StoredLog:
     genesis: bytes
     branches: list[Branch]
 
+    @property
+    def held_seq(self) -> int:
+        """The last seq up to which the log is stored without a gap, or -1."""
+        return max((branch.head.seq for branch in self.branches if branch.attached), default=-1)
+
 
 @dataclass(frozen=True, slots=True)
 class StoredBatch:

@@ -41,8 +41,7 @@ class _StoredExtents:
                 self.views.trust.contest(log_id, fork.from_seq)
 
     def held_seq(self, log_id: bytes) -> int:
-        branches = self._logs[log_id].log.branches if log_id in self._logs else ()
-        return max((branch.head.seq for branch in branches if branch.attached), default=-1)
+        return self._logs[log_id].log.held_seq if log_id in self._logs else -1
 
     def settled_seq(self, log_id: bytes) -> int:
         self.views.receipts.verify(log_id)

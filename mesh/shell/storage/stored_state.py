@@ -76,8 +76,7 @@ class StoredState:
 
     def held_seq(self, log_id: bytes) -> int:
         """Return the last seq up to which the log is stored without a gap, or -1."""
-        branches = self._replays[log_id].log.branches if log_id in self._replays else ()
-        return max((branch.head.seq for branch in branches if branch.attached), default=-1)
+        return self._replays[log_id].log.held_seq if log_id in self._replays else -1
 
     def settled_seq(self, log_id: bytes) -> int:
         """Return the last seq that the ledger has acknowledged, or -1."""

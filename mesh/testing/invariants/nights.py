@@ -53,7 +53,7 @@ class NightProbe:
         self._recorded: defaultdict[str, dict[bytes, int]] = defaultdict(dict)
         """By bar: the last seq that it has committed to each money log."""
         self._before_close: dict[tuple[bytes, int], dict[bytes, int]] = {}
-        """The same, as it was when the bar signed the CLOSE at this position."""
+        """By the position of a CLOSE: the bar's committed seqs when it signed that entry."""
         world.observers.append(self._on_batch)
         self._schedule()
 

@@ -8,7 +8,7 @@ from mesh.core.chain import KnownHead, parse_genesis, validate_batch
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
-from mesh.device.closing import closing_drafts, is_close_final, is_close_overdue, is_closed
+from mesh.device.closing import closing_drafts, has_unknown_night_ended, is_close_final, is_close_overdue, is_closed
 from mesh.entries.end import EndBody
 from mesh.entries.night import (
     EVERY_NIGHT,
@@ -239,6 +239,17 @@ def test_archived_night_is_completed_by_the_returning_bar(event, bars):
     b.stop(is_final=True)
     assert not is_close_overdue(b.views(), b.serial)
     assert event.replica().nights(a) == [{}, {"A": "active", "B": "silent", "C": "silent"}]
+
+
+def test_idle_bar_learns_of_a_nights_end_before_its_sales(event, bars):
+    a, b = bars
+    for step in (a.close, b.close, a.sell, a.close):
+        step()
+    event.archive(2)
+    b.is_offline = True
+    assert has_unknown_night_ended(b.views()) and not is_close_overdue(b.views(), b.serial)
+    b.is_offline = False
+    assert not has_unknown_night_ended(b.views()) and is_close_overdue(b.views(), b.serial)
 
 
 def test_write_off_ends_the_wait_but_not_for_settlement_or_a_running_bar(event, bars):
