@@ -31,10 +31,9 @@ from mesh.core.entry import Entry
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.errors import LocalError
+from mesh.views.register.open_product import OPEN_PRODUCT, open_product
 from mesh.views.register.vat import net_amounts
 
-OPEN_PRODUCT: Final = "Bar"
-"""Name of the product whose VAT rate applies when staff enter an amount instead of choosing products."""
 TEXT_CHARS_MAX: Final = 256
 INTENTION_LEAD_MS_MAX: Final = 60_000
 """Limit on backdating an intention. Orders can stay open for hours, and the API rejects records older than a day."""
@@ -215,17 +214,16 @@ def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | Non
 
 
 def _apply_open_product(lines: Sequence[OrderLine], prices: Catalogue | None) -> list[OrderLine]:
-    """Assign `OPEN_PRODUCT` and its VAT to manually entered amounts, which are stored without VAT."""
-    products = () if prices is None else prices.products
-    open_product = next((product for product in products if product.name.casefold() == OPEN_PRODUCT.casefold()), None)
-    if open_product is None:
+    """Assign `OPEN_PRODUCT` and its VAT to manually entered amounts that a register stored without VAT."""
+    product = None if prices is None else open_product(prices)
+    if product is None:
         raise NoPriceList(
             f"an amount was entered manually, but the price list has no product {OPEN_PRODUCT!r} to supply its VAT "
             "rate. The sale stays queued until such a list is published"
         )
-    nets = net_amounts([(line.gross_minor, open_product.rate) for line in lines])
+    nets = net_amounts([(line.gross_minor, product.rate) for line in lines])
     return [
-        replace(line, product=open_product.number, rate=open_product.rate, net_minor=net)
+        replace(line, product=product.number, rate=product.rate, net_minor=net)
         for line, net in zip(lines, nets, strict=True)
     ]
 

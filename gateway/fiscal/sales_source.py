@@ -17,7 +17,6 @@ import apsw
 
 from gateway.fiscal.ordering import MoneyLog, ReceiptCopy, decode_document, order_sales
 from gateway.fiscal.outbox import ProcessedSale
-from gateway.fiscal.records import OPEN_PRODUCT
 from gateway.settlement.database import DATABASE_FILE, open_read_only, select
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
@@ -26,6 +25,7 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, decode_catalogue
 from mesh.entries.sale import SaleBody, decode_sale
 from mesh.errors import PeerError
+from mesh.views.register.open_product import open_product
 
 _LOGS: Final = "SELECT number, log_id, genesis, entries, changed FROM log WHERE changed > ? ORDER BY changed"
 _ENTRIES: Final = "SELECT data FROM entry WHERE log = ? AND seq > ? ORDER BY seq, id"
@@ -174,7 +174,7 @@ class LedgerSalesSource:
             return next((prices for _, prices in self._price_lists if prices.digest == digest), None)
         before = [prices for at_ms, prices in reversed(self._price_lists) if at_ms <= entry.time_ms]
         later = [prices for at_ms, prices in self._price_lists if at_ms > entry.time_ms]
-        return next((prices for prices in (*before, *later) if _has_open_product(prices)), None)
+        return next((prices for prices in (*before, *later) if open_product(prices)), None)
 
     def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
         for (data,) in select(db, _ENTRIES, (number, self._manager_seqs.get(number, 0))):
@@ -205,7 +205,3 @@ def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[b
                 return
             log.done_receipt = max(log.done_receipt, document.number)
         log.done_seq, log.done_entries = entry.seq, log.done_entries + 1
-
-
-def _has_open_product(prices: Catalogue) -> bool:
-    return any(product.name.casefold() == OPEN_PRODUCT.casefold() for product in prices.products)
