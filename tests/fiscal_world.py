@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -12,12 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
-import trio
-
 from gateway.fiscal.acknowledgements import AcknowledgementPublisher
 from gateway.fiscal.agent import AgentContext, AgentProgress, SystemAgent
 from gateway.fiscal.client import ApiKey, ApiThrottle, FiscalClient, RequestFailure, TokenCache
-from gateway.fiscal.lookup import fetch_records
+from gateway.fiscal.lookup import History, fetch_records
 from gateway.fiscal.ordering import MoneyLog, order_sales
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale, open_outbox
 from gateway.fiscal.phases import Live
@@ -26,7 +24,6 @@ from gateway.fiscal.records import Declared
 from gateway.fiscal.sales_source import LedgerSale, PendingSales
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import History
 from gateway.fiscal_trial import settings as trial_settings
 from gateway.fiscal_trial import wire as trial_wire
 from gateway.fiscal_trial.initial_state import create_state, set_up_venue
@@ -243,9 +240,6 @@ class Api:
             headers={"date": format_datetime(self.now, usegmt=True), **response.headers},
         )
 
-    async def close(self) -> None:
-        pass
-
     @property
     def journal(self) -> dict[str, Any]:
         return report(self.state)[0]
@@ -288,9 +282,8 @@ class Agent:
             outbox.keep_system(FiscalSystem(system, "B07", 0, "", Chain(system)))
         self.register.news = True
         sent = {one.nonce: one for one in outbox.sales()}
-        sleep: Callable[[float], Awaitable[None]] = trio.sleep
         throttle = ApiThrottle(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
-        self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, lambda low, high: low, sleep)
+        self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, lambda low, high: low)
         tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, throttle)
         self.client = FiscalClient(self.api, tokens, throttle)
         publisher = AcknowledgementPublisher(self, sent.values(), self.news.append)
@@ -302,7 +295,6 @@ class Agent:
         self.directory = directory
         self.starts()
         records = await fetch_records(self.client, *self.api.systems)
-        assert isinstance(records, list), records
         self.system.take_over(History(records))
 
     async def finishes(self) -> None:

@@ -7,27 +7,27 @@ final, the agent checks what the API has recorded.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
 from gateway.fiscal import phases
 from gateway.fiscal.chain import is_too_old, step
 from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
-from gateway.fiscal.lookup import fetch_records
+from gateway.fiscal.lookup import History, fetch_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
 from gateway.fiscal.pending import SalesQueue, SalesSource
-from gateway.fiscal.protocol import RetryRequest, classify_response, is_processing
+from gateway.fiscal.polling import await_outcome
+from gateway.fiscal.protocol import RetryRequest
 from gateway.fiscal.records import Declared, NoPriceList
+from gateway.fiscal.resources import ApiError
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
-from gateway.fiscal.takeover import History, LedgerIncomplete
+from gateway.fiscal.takeover import LedgerIncomplete
 
 IDLE_S: Final = 1.0
 """Polling interval for new sales."""
 RETRY_S_MAX: Final = 60.0
-POLLS_MAX: Final = 30
-"""Polls, one per second, for a record that the API is still processing."""
 _REFUSED: Final = (
     "Only this register's sales are blocked, and the agent keeps trying. Restart it after changing a setting; if the "
     "sales are too old, run 'tapmesh fiscal reset'"
@@ -49,7 +49,6 @@ class AgentContext:
     now_ms: Callable[[], int]
     """Unix time."""
     jitter: Callable[[float, float], float]
-    sleep: Callable[[float], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,13 +141,14 @@ class SystemAgent:
         return await self._send(due)
 
     async def _send(self, due: phases.Due) -> float:
-        request = self.chain.request
-        assert request is not None
-        response = await self._client.request("POST", "/records", request.body, request.headers)
+        sending = self.chain.sending
+        assert sending is not None
+        response = await self._client.request("POST", "/records", sending.request.body, sending.request.headers)
         if isinstance(response, RequestFailure):
             self._record_outcome(None, phases.ResponseLost() if response.may_have_arrived else phases.NotSent())
             return self._back_off(response.message)
-        event, response = await self._await_outcome(response)
+        resolved = self._config.settings.resolved_id if sending.mode is SendMode.REPLAYED else ResolvedId.ID
+        event, response = await await_outcome(self._client, response, resolved)
         match event:
             case phases.RecordAccepted():
                 self._on_accepted(event, response)
@@ -160,25 +160,6 @@ class SystemAgent:
             case RetryRequest():
                 pass
         return self._back_off(response.message)
-
-    async def _await_outcome(
-        self, response: Answer
-    ) -> tuple[phases.RecordAccepted | phases.RecordRejected | phases.ResponseLost | RetryRequest, Answer]:
-        """Poll a record until the API has processed it. Return the outcome and the response that states it."""
-        is_replay = self.chain.sending is not None and self.chain.sending.mode is SendMode.REPLAYED
-        resolved = self._config.settings.resolved_id if is_replay else ResolvedId.ID
-        event, latest = classify_response(response.status, response.body, resolved), response
-        for polls in range(POLLS_MAX):
-            if not is_processing(latest.content):
-                break
-            await self._context.sleep(min(polls, 1))
-            polled = await self._client.get(f"/records/{latest.content.get('id')}")
-            if isinstance(polled, RequestFailure) or not polled.is_success:
-                return phases.ResponseLost(), response
-            latest, outcome = polled, classify_response(polled.status, polled.body, resolved)
-            if isinstance(outcome, phases.RecordRejected) or not isinstance(event, phases.RecordAccepted):
-                event, response = outcome, polled
-        return event, response
 
     def _on_accepted(self, accepted: phases.RecordAccepted, response: Answer) -> None:
         before, now_ms, sale = self.chain, self._context.now_ms(), None
@@ -218,14 +199,12 @@ class SystemAgent:
 
     async def _catch_up(self) -> float | None:
         """Adopt records that the API has beyond the chain. Return the pause, or None if there are none."""
-        records = await fetch_records(self._client, self.chain.system)
-        if isinstance(records, RequestFailure):
-            return self._back_off(records.message)
-        if not self._queue.is_behind(self.chain, records):
-            return None
         try:
+            records = await fetch_records(self._client, self.chain.system)
+            if not self._queue.is_behind(self.chain, records):
+                return None
             self.take_over(History(records))
-        except LedgerIncomplete as error:
+        except (ApiError, LedgerIncomplete) as error:
             return self._back_off(str(error))
         return 0.0
 

@@ -18,7 +18,7 @@ from gateway.fiscal.company import EXAMPLE, Company, read_company
 from gateway.fiscal.outbox import FiscalOutbox, NotSetUp, open_outbox
 from gateway.fiscal.probe import PROBED_SETTINGS, run_probes
 from gateway.fiscal.probe_requests import ProbeSession
-from gateway.fiscal.resources import SetupFailed
+from gateway.fiscal.resources import ApiError
 from gateway.fiscal.settings import read_settings
 from gateway.fiscal.setup import SIREN, Setup, key_path, read_key
 from mesh.commands.output import echo, exit_on_error
@@ -74,7 +74,10 @@ def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> 
                 raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
             _require_same_account(outbox, address, parsed.siren)
             _store_configuration(outbox, parsed)
-            run_interruptible(partial(_set_up, parsed, outbox, provisioner, directory, address, key))
+            try:
+                run_interruptible(partial(_set_up, parsed, outbox, provisioner, directory, address, key))
+            except ApiError as error:
+                raise ApiError(f"{error}. Completed steps are kept: run this again") from error
     echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
 
 
@@ -130,7 +133,7 @@ async def _set_up(
     if key is not None:
         account = service.make_client_factory(address, key).client()
         if _is_unauthorised(await account.sign_in()):
-            raise SetupFailed(f"{address} does not accept the key in {key}. Test and live keys are not interchangeable")
+            raise ApiError(f"{address} does not accept the key in {key}. Test and live keys are not interchangeable")
         if unit_key.exists() and _is_unauthorised(
             await service.make_client_factory(address, unit_key).client().sign_in()
         ):

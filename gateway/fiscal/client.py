@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Final, Protocol
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlsplit
 from uuid import uuid4
 
 import trio
 
-from gateway.fiscal.formats import JsonObject, canonical_json
+from gateway.fiscal.formats import canonical_json
 from gateway.fiscal.protocol import API_VERSION
 from gateway.upstreams.addresses import WebAddress
 from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
@@ -79,8 +79,6 @@ class ApiTransport(Protocol):
 
     async def send(self, request: Request) -> Response | RequestFailure: ...
 
-    async def close(self) -> None: ...
-
 
 @dataclass(frozen=True, slots=True)
 class ApiKey:
@@ -122,9 +120,6 @@ class HttpsTransport:
             return RequestFailure(f"{authority} does not answer in time", is_open)
         except CONNECTION_ERRORS as error:
             return RequestFailure(f"{authority} cannot be reached: {describe_connection_error(error)}", is_open)
-
-    async def close(self) -> None:
-        await self._connection.close()
 
 
 class ApiThrottle:
@@ -179,7 +174,9 @@ class TokenCache:
                 return self._bearer
             await self._throttle.wait()
             content = {"type": "API_KEY", "key": self._key.key, "secret": self._key.secret}
-            response = await _send_unauthenticated(self._transport, "POST", "/tokens", content, {})
+            key = {"X-Idempotency-Key": str(uuid4())}
+            request = _build_request("POST", "/tokens", canonical_json({"content": content}), key)
+            response = _parse_response(await self._transport.send(request))
             if isinstance(response, RequestFailure):
                 return response
             self._throttle.observe(response)
@@ -215,17 +212,8 @@ class FiscalClient:
         token = await self._tokens.get()
         return None if isinstance(token, str) else token
 
-    async def get(self, path: str, **query: str) -> Answer | RequestFailure:
-        return await self.request("GET", f"{path}?{urlencode(query)}" if query else path, b"", {})
-
-    async def post(
-        self, path: str, content: JsonObject, key: str, *, method: str = "POST", **headers: str
-    ) -> Answer | RequestFailure:
-        """Send `content` under the idempotency key `key`. Underscores in header names become hyphens."""
-        extra_headers = {name.replace("_", "-"): value for name, value in headers.items()}
-        return await self.request(
-            method, path, canonical_json({"content": content}), {"X-Idempotency-Key": key, **extra_headers}
-        )
+    async def get(self, path: str) -> Answer | RequestFailure:
+        return await self.request("GET", path, b"", {})
 
     async def request(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Answer | RequestFailure:
         """Send a request. On 401, renew the token and retry once."""
@@ -241,16 +229,13 @@ class FiscalClient:
         if not isinstance(bearer, str):
             return RequestFailure(bearer.message, may_have_arrived=False)
         await self._throttle.wait()
-        all_headers = {"X-Api-Version": API_VERSION, **headers, "Authorization": f"Bearer {bearer}"}
+        all_headers = {**headers, "Authorization": f"Bearer {bearer}"}
         response = _parse_response(await self._transport.send(_build_request(method, path, body, all_headers)))
         if isinstance(response, Answer):
             self._throttle.observe(response)
             if response.status == 401:
                 self._tokens.invalidate(bearer)
         return response
-
-    async def close(self) -> None:
-        await self._transport.close()
 
 
 def _seconds_between(issued_at: str, expires_at: str) -> float:
@@ -260,18 +245,10 @@ def _seconds_between(issued_at: str, expires_at: str) -> float:
         return 0.0  # A token of unknown lifetime is not cached.
 
 
-async def _send_unauthenticated(
-    transport: ApiTransport, method: str, path: str, content: JsonObject, headers: Mapping[str, str]
-) -> Answer | RequestFailure:
-    all_headers = {"X-Api-Version": API_VERSION, "X-Idempotency-Key": str(uuid4()), **headers}
-    return _parse_response(
-        await transport.send(_build_request(method, path, canonical_json({"content": content}), all_headers))
-    )
-
-
 def _build_request(method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Request:
     lowered = {name.lower(): value for name, value in headers.items()}
-    return Request(method, path, {}, body, {"content-type": JSON, "user-agent": "tapmesh", **lowered})
+    common = {"content-type": JSON, "user-agent": "tapmesh", "x-api-version": API_VERSION}
+    return Request(method, path, {}, body, {**common, **lowered})
 
 
 def _parse_response(response: Response | RequestFailure) -> Answer | RequestFailure:

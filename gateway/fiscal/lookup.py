@@ -1,24 +1,22 @@
-"""Listing of the fiscal API's collections, and of the records that agents have sent to a system."""
+"""Lookup of the records that agents have sent to a register's systems at the fiscal API."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
+from gateway.fiscal.client import FiscalClient
 from gateway.fiscal.protocol import REJECTED_STATES
 from gateway.fiscal.records import RecordSource, RecordStep
+from gateway.fiscal.resources import ApiError, ApiResource, list_resources, parse_count, send
+from mesh.core.fiscal_mark import FiscalMark
 
-PAGE_SIZE: Final = 100
-PAGES_MAX: Final = 20_000
-"""Two million records: far more than one register sells in a year."""
-_RETRIES_MAX: Final = 7
 _ENTRY: Final = re.compile(r"((?:[0-9a-f]{2})+)/([0-9]{1,19})/([0-3])")
+_NUMBER_PATHS: Final = (("document", "number"), ("data", "document", "number"), ("details", "properties", "receipt"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,105 +53,68 @@ class RemoteRecord:
         return self.source is None or self.source.step.is_final
 
 
-async def list_collection(client: FiscalClient, path: str, **query: str) -> list[object] | RequestFailure:
-    """Fetch every page of the collection at `path`."""
-    items: list[object] = []
-    for _ in range(PAGES_MAX):
-        body = await _get(client, path, limit=str(PAGE_SIZE), **query)
-        if isinstance(body, RequestFailure):
-            return body
-        items += results if isinstance(results := body.get("results"), list) else []
-        query["token"] = _text(body, "pagination", "token")
-        if not query["token"]:
-            return items
-    return RequestFailure(f"{path} has more than {PAGES_MAX * PAGE_SIZE:,} entries", may_have_arrived=False)
+@dataclass(frozen=True, slots=True)
+class History:
+    """The records of all of a register's systems, oldest first."""
+
+    records: Sequence[RemoteRecord]
+    acknowledgements: Iterable[FiscalMark] = ()
+    """Given if the register was reset, because they also cover the sales that were left to the accountant."""
 
 
-async def fetch_predecessors(client: FiscalClient) -> dict[str, list[str]] | RequestFailure:
-    """Return, by system id, the ids of the same register's earlier systems, oldest first."""
-    items = await list_collection(client, "/systems")
-    if isinstance(items, RequestFailure):
-        return items
-    registers = defaultdict[str, dict[int, str]](dict)
-    for item in items:
-        register, _, generation = _text(item, "content", "producer", "number").rpartition("-")
-        registers[register][_integer(generation)] = _text(item, "content", "id")
-    lineages = ([ids[generation] for generation in sorted(ids)] for ids in registers.values())
-    return {system: lineage[:index] for lineage in lineages for index, system in enumerate(lineage)}
+async def fetch_history(
+    client: FiscalClient, system: str, systems: Sequence[ApiResource], acknowledgements: Iterable[FiscalMark]
+) -> History:
+    """Fetch the records of `system` and of its predecessors among `systems`, or raise `ApiError`."""
+    register, generation = next((listed.producer for listed in systems if listed.id == system), ("", 0))
+    generations = {listed.producer[1]: listed.id for listed in systems if listed.producer[0] == register}
+    earlier = [generations[number] for number in sorted(generations) if number < generation]
+    return History(await fetch_records(client, *earlier, system), acknowledgements if earlier else ())
 
 
-async def fetch_records(client: FiscalClient, *systems: str) -> list[RemoteRecord] | RequestFailure:
+async def fetch_records(client: FiscalClient, *systems: str) -> list[RemoteRecord]:
     """Fetch the accepted records of each system in chain order, without those that the API made, such as closings."""
     records = list[RemoteRecord]()
     for system in systems:
-        items = await list_collection(client, "/records", system_id=system)
-        if isinstance(items, RequestFailure):
-            return items
+        listed = await list_resources(client, "records", system_id=system)
         found = dict[int | str, RemoteRecord]()
-        for item in sorted(items, key=lambda item: _text(item, "content", "journal", "signed_at")):
-            if _text(item, "content", "system", "id") != system or _text(item, "content", "state") in REJECTED_STATES:
+        for item in sorted(listed, key=lambda item: item.text("journal", "signed_at")):
+            if item.text("system", "id") != system or item.text("state") in REJECTED_STATES:
                 continue
-            source = _ENTRY.fullmatch(_text(item, "metadata", "entry"))
-            if source is not None or _text(item, "content", "type").startswith("TRANSACTION"):
-                number = "" if source else await _fetch_document_number(client, item)
-                if isinstance(number, RequestFailure):
-                    return number
-                record = _parse_record(item, source, number)
+            source = _ENTRY.fullmatch(item.metadata("entry"))
+            if source is not None or item.text("type").startswith("TRANSACTION"):
+                record = _parse_record(item, source, "" if source else await _fetch_document_number(client, item))
                 found[record.position or record.record_id] = record
-        if any(record.position > len(items) for record in found.values()):
-            return RequestFailure(f"the API lists only some records of system {system}", may_have_arrived=False)
+        if any(record.position > len(listed) for record in found.values()):
+            raise ApiError(f"the API lists only some records of system {system}")
         records += sorted(found.values(), key=lambda record: record.position)
     return records
 
 
-def _parse_record(item: object, source: re.Match[str] | None, number: str) -> RemoteRecord:
-    nonce, remaining = _text(item, "metadata", "nonce"), _text(item, "metadata", "remaining")
+def _parse_record(item: ApiResource, source: re.Match[str] | None, number: str) -> RemoteRecord:
+    nonce, remaining = item.metadata("nonce"), item.metadata("remaining")
     return RemoteRecord(
-        system=_text(item, "content", "system", "id"),
-        record_id=_text(item, "content", "id"),
-        signature=_text(item, "content", "journal", "signature"),
+        system=item.text("system", "id"),
+        record_id=item.id,
+        signature=item.text("journal", "signature"),
         number=number,
         source=source and RecordSource(bytes.fromhex(source[1]), int(source[2]), RecordStep(int(source[3]))),
         nonce=bytes.fromhex(nonce) if re.fullmatch("[0-9a-f]{32}", nonce) else b"",
-        position=_integer(_text(item, "metadata", "position")),
-        at_ms=_integer(_text(item, "metadata", "time")),
-        hash=_text(item, "metadata", "hash"),
-        remaining=remaining and str(_integer(remaining)),
-        rejection=_text(item, "metadata", "rejected"),
+        position=parse_count(item.metadata("position")),
+        at_ms=parse_count(item.metadata("time")),
+        hash=item.metadata("hash"),
+        remaining=remaining and str(parse_count(remaining)),
+        rejection=item.metadata("rejected"),
     )
 
 
-async def _fetch_document_number(client: FiscalClient, transaction: object) -> str | RequestFailure:
+async def _fetch_document_number(client: FiscalClient, transaction: ApiResource) -> str:
     """Read a transaction's document number. A cancellation has none, but its intention states it."""
-    for record_id in filter(None, (_text(transaction, "content", "id"), _text(transaction, "content", "record", "id"))):
-        body = await _get(client, f"/records/{record_id}", operation="")
-        if isinstance(body, RequestFailure):
-            return body
+    for record_id in filter(None, (transaction.id, transaction.text("record", "id"))):
+        record = await send(client, "GET", f"/records/{record_id}?operation=")
         with suppress(ValueError, RecursionError):
-            operation = json.loads(_text(body, "content", "operation"))
-            for path in (("document", "number"), ("data", "document", "number"), ("details", "properties", "receipt")):
-                if number := _text(operation, *path):
+            operation = ApiResource({"content": json.loads(record.text("operation"))})
+            for path in _NUMBER_PATHS:
+                if number := operation.text(*path):
                     return number
     return ""
-
-
-async def _get(client: FiscalClient, path: str, **query: str) -> Mapping[str, Any] | RequestFailure:
-    """Return a response's body. The client's throttle spaces the retries after a 429 or 503."""
-    response = await client.get(path, **query)
-    for _ in range(_RETRIES_MAX):
-        if isinstance(response, Answer) and response.status in {429, 503}:
-            response = await client.get(path, **query)
-    if isinstance(response, Answer) and response.is_success and isinstance(response.body, Mapping):
-        return response.body
-    return RequestFailure(f"{path} cannot be read: {response.message}", may_have_arrived=False)
-
-
-def _text(value: object, *path: str) -> str:
-    """Return the string at `path` in parsed JSON, or an empty string."""
-    for name in path:
-        value = value.get(name) if isinstance(value, Mapping) else None
-    return value if isinstance(value, str) else ""
-
-
-def _integer(text: str) -> int:
-    return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0

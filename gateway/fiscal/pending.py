@@ -6,14 +6,14 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
-from gateway.fiscal.lookup import RemoteRecord
+from gateway.fiscal.lookup import History, RemoteRecord
 from gateway.fiscal.ordering import ReceiptCopy
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Due
 from gateway.fiscal.records import Declared, FiscalRecord, copy_record, records_of
 from gateway.fiscal.sales_source import LedgerSale, PendingSales
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import History, find_processed, restore_chain, sale_keys
+from gateway.fiscal.takeover import find_processed, restore_chain, sale_keys
 from mesh.core.entry import Entry
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import SaleBody

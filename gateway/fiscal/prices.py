@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from gateway.fiscal.formats import format_percentage, sanitise_text
-from gateway.fiscal.records import OPEN_PRODUCT, TEXT_CHARS_MAX
+from gateway.fiscal.records import TEXT_CHARS_MAX
 from mesh.spreadsheets.prices import PriceRow
+from mesh.views.register.open_product import OPEN_PRODUCT
 
 FRENCH_RATES: Final = frozenset({2000, 1000, 550, 210})
 """VAT rates of mainland France, in hundredths of a percent."""

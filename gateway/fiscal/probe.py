@@ -11,13 +11,11 @@ from dataclasses import replace
 from itertools import product
 from typing import Final
 
-from gateway.fiscal.client import RequestFailure
 from gateway.fiscal.formats import Base64Alphabet, format_percentage
-from gateway.fiscal.lookup import list_collection
 from gateway.fiscal.prices import FRENCH_RATES
 from gateway.fiscal.probe_requests import ProbeResponse, ProbeSession
 from gateway.fiscal.replay_hash import HashVariant
-from gateway.fiscal.resources import ApiResource
+from gateway.fiscal.resources import ApiError, list_resources
 from gateway.fiscal.settings import ReplayRecord, ResolvedId
 
 PROBED_SETTINGS: Final = ("replay_hash", "replay_base64", "replay_record", "resolved_id")
@@ -134,10 +132,11 @@ async def _probe_return_sign(session: ProbeSession) -> str:
 
 
 async def _probe_metadata(session: ProbeSession) -> str:
-    records = await list_collection(session.client, "/records", system_id=session.system)
-    if isinstance(records, RequestFailure):
-        return f"UNKNOWN: {records.message}"
-    listed = [ApiResource(record).get("metadata", "entry") for record in records]
+    try:
+        records = await list_resources(session.client, "records", system_id=session.system)
+    except ApiError as error:
+        return f"UNKNOWN: {error}"
+    listed = {record.metadata("entry") for record in records}
     missing = [is_replayed for entry, is_replayed in session.accepted.items() if entry not in listed]
     if not missing:
         return f"yes, all {len(session.accepted)}, of which {sum(session.accepted.values())} were replayed"

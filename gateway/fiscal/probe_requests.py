@@ -8,32 +8,23 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from typing import Final
-from uuid import uuid4
 
-import trio
-
-from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
-from gateway.fiscal.formats import JsonObject, canonical_json, format_timestamp
+from gateway.fiscal.client import Answer, FiscalClient
+from gateway.fiscal.formats import JsonObject, format_timestamp
 from gateway.fiscal.payments import build_payments
 from gateway.fiscal.phases import RecordAccepted, RecordRejected
-from gateway.fiscal.protocol import classify_response, is_processing
+from gateway.fiscal.polling import await_outcome
 from gateway.fiscal.receipt import NamedLine, build_receipt
 from gateway.fiscal.records import Declared
 from gateway.fiscal.replay_hash import replay_hash
-from gateway.fiscal.resources import ApiResource, retry, send
+from gateway.fiscal.resources import ApiError, ApiResource, request_with_retries
 from gateway.fiscal.settings import ResolvedId, Settings
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, Tender
-from mesh.errors import PeerError
 from mesh.views.register.vat import net_amount
 
-_POLLS_MAX: Final = 10
 _ALPHABETS_DIFFER: Final = frozenset("+/-_")
 """A hash without these characters (about one in four) is identical in both base64 alphabets."""
-
-
-class ProbeFailed(PeerError):
-    """The probe cannot continue. The transcript contains the responses so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +71,7 @@ class ProbeSession:
     async def renew_anchor(self) -> None:
         """Send an online EVENT, which isolates the next replay from the previous one."""
         if refusal := (await self.send_online(self.event())).refusal:
-            raise ProbeFailed(f"cannot probe: the API refuses the EVENT of the setting event_begins ({refusal})")
+            raise ApiError(f"cannot probe: the API refuses the EVENT of the setting event_begins ({refusal})")
 
     async def replay(
         self, inner: JsonObject | None = None, *, remaining: int = 0, age_s: int = 10, wrong_hash: str = ""
@@ -128,10 +119,7 @@ class ProbeSession:
 
     async def exchange(self, method: str, path: str, body: JsonObject, headers: Mapping[str, str]) -> Answer:
         """Send and log a request. Transient failures are retried, so that they do not pass for findings."""
-        headers = {"X-Idempotency-Key": str(uuid4()), **headers}
-        response = await retry(lambda: self.client.request(method, path, canonical_json(body), headers))
-        if isinstance(response, RequestFailure):
-            raise ProbeFailed(f"{response.message}. Run the probe again; its responses are in {self._transcript}")
+        response = await request_with_retries(self.client, method, path, body, headers)
         line = {"question": self.question, "sent": body["content"], "words": response.message, "answer": response.body}
         with self._transcript.open("a", encoding="utf-8") as file:
             file.write(json.dumps({**line, "headers": headers}, ensure_ascii=False) + "\n")
@@ -140,22 +128,10 @@ class ProbeSession:
     async def _post(self, content: JsonObject, headers: Mapping[str, str]) -> ProbeResponse:
         entry = f"probe/{next(self._serials)}"
         response = await self.exchange("POST", "/records", {"content": content, "metadata": {"entry": entry}}, headers)
-        outcome = classify_response(response.status, response.body)
-        if isinstance(outcome, RecordAccepted) and is_processing(response.content):
-            outcome = await self._await_completion(response.content["id"]) or outcome
+        outcome, response = await await_outcome(self.client, response)
         if not isinstance(outcome, RecordAccepted):
             return ProbeResponse(outcome.message if isinstance(outcome, RecordRejected) else response.message)
         self.accepted[entry] = bool(headers)
         record = ApiResource(response.body)
         links = {name: record.text(name.value, "id") for name in ResolvedId if record.text(name.value, "id")}
         return ProbeResponse("", outcome.signature, {ResolvedId.ID: outcome.record_id, **links})
-
-    async def _await_completion(self, record_id: object) -> RecordRejected | None:
-        """Poll a record that may still fail, and return its rejection if it does."""
-        for pause_s in range(_POLLS_MAX):
-            await trio.sleep(pause_s)
-            record = await send(self.client, "GET", f"/records/{record_id}")
-            if record.text("mode") != "PROCESSING":
-                outcome = classify_response(200, record.body)
-                return outcome if isinstance(outcome, RecordRejected) else None
-        raise ProbeFailed(f"record {record_id} stays PROCESSING. Run the probe again")

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
-from uuid import UUID
 
 from gateway.fiscal.formats import sanitise_text
 from gateway.fiscal.phases import RecordAccepted, RecordRejected, ResponseLost, StopReason
@@ -39,7 +38,8 @@ def idempotency_key(system: str, position: int, attempt: int) -> str:
 
     An agent with outdated state therefore reuses a key, and is refused instead of extending the chain.
     """
-    return str(UUID(bytes=sha256(f"tapmesh/fiscal/2/{system}/{position}/{attempt}".encode()).digest()[:16], version=4))
+    digits = sha256(f"tapmesh/fiscal/2/{system}/{position}/{attempt}".encode()).hexdigest()
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-8{digits[17:20]}-{digits[20:32]}"
 
 
 def source_key(source: RecordSource) -> str:
@@ -63,7 +63,7 @@ def classify_response(
     fields = content if isinstance(content, Mapping) else {}
     if status in _TEMPORARY_STATUSES:
         return RetryRequest()
-    if 400 <= status < 500:
+    if is_refusal(status):
         # An error without the API's body comes from a proxy, which objects to no record except by its size.
         concerns_record = status == 413 or (status in _CONTENT_STATUSES and bool(fields))
         message = f"{status} {fields.get('code', '')}: {fields.get('message', 'no reason was given')}"
@@ -80,6 +80,11 @@ def classify_response(
             return RecordAccepted(record_id, signature, str(reference["id"]) if isinstance(reference, Mapping) else "")
         case _:
             return ResponseLost()
+
+
+def is_refusal(status: int) -> bool:
+    """True if repeating the request unchanged cannot help."""
+    return 400 <= status < 500 and status not in _TEMPORARY_STATUSES
 
 
 def is_processing(content: Mapping[str, object]) -> bool:

@@ -10,25 +10,22 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
 
 from gateway.fiscal.acknowledgements import build_reset_acknowledgement
-from gateway.fiscal.client import FiscalClient, RequestFailure
-from gateway.fiscal.lookup import fetch_predecessors, fetch_records
+from gateway.fiscal.lookup import fetch_history
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
 from gateway.fiscal.records import RecordSource, RecordStep
+from gateway.fiscal.resources import ApiError, list_resources
 from gateway.fiscal.sales_source import LedgerSale, LedgerSalesSource
-from gateway.fiscal.service import ABANDONED_LOGS, load_abandoned_logs, load_client_factory
+from gateway.fiscal.service import ABANDONED_LOGS, load_client_factory, load_sales
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import History, find_processed
+from gateway.fiscal.takeover import find_processed
 from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from mesh.core.certificate import VenueRoot
 from mesh.entries.sale import SaleBody
-from mesh.errors import LocalError, PeerError
+from mesh.errors import LocalError
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-
-_NEEDS_API: Final = "{}. A reset needs the API: nothing was changed, and the register's sales are kept"
 
 
 class NoSuchRegister(LocalError):
@@ -54,11 +51,12 @@ async def reset_register(
         names = ", ".join(system.register for system in outbox.systems() if not system.is_decommissioned) or "none"
         raise NoSuchRegister(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
     client, acknowledgements = load_client_factory(outbox, directory).client(), FiscalAckStore(directory, root)
-    history = await _fetch_history(client, old.id, acknowledgements)
-    ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms)
-    ledger.refresh()
-    ledger.abandoned_logs = load_abandoned_logs(outbox)
-    sent, now_ms = {sale.nonce: sale for sale in outbox.sales()}, SYSTEM_RUNTIME.unix_ms()
+    try:
+        systems = await list_resources(client, "systems")
+        history = await fetch_history(client, old.id, systems, acknowledgements.newest().values())
+    except ApiError as error:
+        raise ApiError(f"{error}. A reset needs the API: nothing was changed, and the sales are kept") from error
+    (ledger, sent), now_ms = load_sales(outbox, directory, root), SYSTEM_RUNTIME.unix_ms()
     pending = _all_pending_sales(ledger, register, sent)
     found = {sale.nonce: sale for sale in find_processed(pending, sent, Chain(old.id), history, register, now_ms)}
     processed = [found.get(sale.body.nonce) or sale.processed(old.id, "", now_ms) for sale in pending]
@@ -77,17 +75,6 @@ async def reset_register(
         with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
             acknowledgements.put(build_reset_acknowledgement(newest, new.id, now_ms))
     return ResetResult(new, tuple(sale for sale in pending if sale.body.nonce not in found))
-
-
-async def _fetch_history(client: FiscalClient, system: str, acknowledgements: FiscalAckStore) -> History:
-    predecessors = await fetch_predecessors(client)
-    if isinstance(predecessors, RequestFailure):
-        raise PeerError(_NEEDS_API.format(predecessors.message))
-    earlier = predecessors.get(system, [])
-    records = await fetch_records(client, *earlier, system)
-    if isinstance(records, RequestFailure):
-        raise PeerError(_NEEDS_API.format(records.message))
-    return History(records, acknowledgements.newest().values() if earlier else ())
 
 
 def _all_pending_sales(ledger: LedgerSalesSource, register: str, sent: dict[bytes, ProcessedSale]) -> list[LedgerSale]:

@@ -7,7 +7,7 @@ skips the entries that have already been processed.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,7 +28,7 @@ from mesh.errors import PeerError
 from mesh.views.register.open_product import open_product
 
 _LOGS: Final = "SELECT number, log_id, genesis, entries, changed FROM log WHERE changed > ? ORDER BY changed"
-_ENTRIES: Final = "SELECT data FROM entry WHERE log = ? AND seq > ? ORDER BY seq, id"
+_ENTRIES: Final = "SELECT seq, data FROM entry WHERE log = ? AND seq > ? ORDER BY seq, id"
 _NEWEST: Final = "SELECT data FROM entry WHERE log = ? ORDER BY seq DESC LIMIT 1"
 
 
@@ -61,8 +61,6 @@ class _LogCursor:
     entries: int = 0
     done_seq: int = 0
     """All sales up to this sequence number are processed."""
-    done_entries: int = 1
-    """Number of entries up to `done_seq`, including the genesis. A higher count in the ledger reveals a fork."""
     done_receipt: int = 0
     """The highest receipt number up to `done_seq`."""
 
@@ -84,9 +82,15 @@ class RegisterLogs:
 class LedgerSalesSource:
     """Reads sales from a ledger database. Not thread-safe, and methods may block on disk I/O."""
 
-    def __init__(self, directory: Path, root: VenueRoot, now_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, directory: Path, root: VenueRoot, now_ms: Callable[[], int], processed: Iterable[ProcessedSale] = ()
+    ) -> None:
         self._path, self._root, self._now_ms = directory / DATABASE_FILE, root, now_ms
         self._changed = 0
+        self._skipped: defaultdict[bytes, dict[int, int]] = defaultdict(dict)
+        """Receipt numbers of `processed` by log id and seq. A log's first reading need not decode these entries."""
+        for sale in processed:
+            self._skipped[sale.log_id][sale.seq] = sale.receipt
         self.registers: dict[str, RegisterLogs] = {}
         """Devices with a selling role and a money log, by name."""
         self.abandoned_logs: frozenset[bytes] = frozenset()
@@ -131,25 +135,23 @@ class LedgerSalesSource:
         register.has_new_entries = False
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
         with closing(self._open()) as db:
-            for log in sorted(register.logs.values(), key=_age):
+            for log_id, log in sorted(register.logs.items(), key=lambda item: _age(item[1])):
                 ((stored,),) = select(db, "SELECT entries FROM log WHERE number = ?", (log.number,))
                 rows = select(db, _ENTRIES, (log.number, log.done_seq))
-                if log.done_seq and stored != log.done_entries + len(rows):
-                    log.done_seq, log.done_entries, log.done_receipt = 0, 1, 0
+                if log.done_seq and stored != 1 + log.done_seq + len(rows):  # A fork has appeared.
+                    log.done_seq = log.done_receipt = 0
                     rows = select(db, _ENTRIES, (log.number, 0))
                 log.entries = stored
-                entries = [decode_entry(data) for (data,) in rows]
+                _advance_cursor(log, rows, self._skipped.pop(log_id, {}), sent)
+                entries = [decode_entry(data) for seq, data in rows if seq > log.done_seq]
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))
         sales, missing = list[LedgerSale](), set[bytes]()
         # Order each certificate separately, because a re-enrolled device restarts at receipt 1.
         for serial, logs in by_device.items():
             last_receipt = max(register.logs[log.log_id].done_receipt for log in logs)
             ordered = order_sales(logs, self.abandoned_logs, last_receipt)
-            new = [LedgerSale(serial, *pair) for pair in ordered.sales if pair[1].nonce not in sent]
-            sales += new
+            sales += (LedgerSale(serial, *pair) for pair in ordered.sales if pair[1].nonce not in sent)
             missing |= ordered.missing
-            for money_log in logs:
-                _advance_cursor(register.logs[money_log.log_id], money_log.entries, sent)
         return PendingSales(tuple(sales), frozenset(missing))
 
     def sale(self, sent: ProcessedSale) -> SaleBody | None:
@@ -177,7 +179,7 @@ class LedgerSalesSource:
         return next((prices for prices in (*before, *later) if open_product(prices)), None)
 
     def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
-        for (data,) in select(db, _ENTRIES, (number, self._manager_seqs.get(number, 0))):
+        for _, data in select(db, _ENTRIES, (number, self._manager_seqs.get(number, 0))):
             entry = decode_entry(data)
             self._manager_seqs[number] = entry.seq
             if entry.kind == Kind.CATALOGUE:
@@ -192,16 +194,18 @@ class LedgerSalesSource:
 def _age(log: _LogCursor) -> tuple[int, int, int]:
     """Return a sort key that puts a replaced register before its replacement. Serial numbers are random."""
     certificate = log.genesis.certificate
-    return certificate.receipt_series, decode_entry(log.genesis.entry).time_ms, certificate.serial
+    return certificate.receipt_series, log.genesis.time_ms, certificate.serial
 
 
-def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[bytes]) -> None:
-    """Advance to just before the first unprocessed sale. A forked log is always reread in full."""
-    if len({entry.seq for entry in entries}) < len(entries):
+def _advance_cursor(
+    log: _LogCursor, rows: Sequence[tuple[int, bytes]], skipped: Mapping[int, int], sent: Container[bytes]
+) -> None:
+    """Advance to just before the first unprocessed sale or gap. A forked log is always reread in full."""
+    if len({seq for seq, _ in rows}) < len(rows):
         return
-    for entry in entries:
-        if (document := decode_document(entry)) is not None:
-            if document.nonce not in sent:
-                return
-            log.done_receipt = max(log.done_receipt, document.number)
-        log.done_seq, log.done_entries = entry.seq, log.done_entries + 1
+    for seq, data in rows:
+        document = None if seq in skipped else decode_document(decode_entry(data))
+        if seq != log.done_seq + 1 or (document is not None and document.nonce not in sent):
+            return
+        log.done_receipt = max(log.done_receipt, skipped.get(seq, 0) if document is None else document.number)
+        log.done_seq = seq

@@ -15,17 +15,17 @@ import trio
 from gateway.fiscal import client as api
 from gateway.fiscal.acknowledgements import AcknowledgementPublisher
 from gateway.fiscal.agent import IDLE_S, AgentContext, AgentProgress, SystemAgent
-from gateway.fiscal.lookup import fetch_predecessors, fetch_records
-from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, open_outbox
+from gateway.fiscal.lookup import fetch_history
+from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, ProcessedSale, open_outbox
 from gateway.fiscal.receipt import system_vat_codes
 from gateway.fiscal.records import Declared
+from gateway.fiscal.resources import ApiError, list_resources
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS, declare_version, key_path, read_key
-from gateway.fiscal.takeover import History, LedgerIncomplete
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
-from mesh.errors import LocalError, PeerError, TapmeshError
+from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -40,11 +40,6 @@ _VERSION_RETRY_S: Final = 3600
 _WITHOUT_SYSTEM: Final = (
     "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company's file, run 'tapmesh "
     "fiscal setup' again, then restart the agent"
-)
-_CANNOT_CHECK: Final = "{}. Cannot check whether another agent has used these systems, so nothing was sent"
-_USED_ELSEWHERE: Final = (
-    "another agent may have sent sales of {}. Concurrent agents would break the record chains. Make sure that it has "
-    "stopped permanently, then start this one with --take-over"
 )
 
 
@@ -88,8 +83,15 @@ def load_client_factory(
     return make_client_factory(address, key_path(directory), timeout_s)
 
 
-def load_abandoned_logs(outbox: FiscalOutbox) -> frozenset[bytes]:
-    return frozenset(map(bytes.fromhex, json.loads(outbox.fact(ABANDONED_LOGS) or "[]")))
+def load_sales(
+    outbox: FiscalOutbox, directory: Path, root: VenueRoot
+) -> tuple[LedgerSalesSource, dict[bytes, ProcessedSale]]:
+    """Return a reader of the ledger's sales, and the processed ones by nonce."""
+    processed = {sale.nonce: sale for sale in outbox.sales()}
+    ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms, processed.values())
+    ledger.abandoned_logs = frozenset(map(bytes.fromhex, json.loads(outbox.fact(ABANDONED_LOGS) or "[]")))
+    ledger.refresh()
+    return ledger, processed
 
 
 def load_settings(outbox: FiscalOutbox) -> Settings:
@@ -120,13 +122,10 @@ async def run_agent(
     identity = load_identity(directory)
     with open_outbox(directory) as outbox:
         clients = load_client_factory(outbox, directory, timeout_s)
-        ledger = LedgerSalesSource(directory, identity.root, SYSTEM_RUNTIME.unix_ms)
-        ledger.abandoned_logs = load_abandoned_logs(outbox)
-        await trio.to_thread.run_sync(ledger.refresh)
         if retries_rejected:
             outbox.forget_rejected()
-        processed = {sale.nonce: sale for sale in outbox.sales()}
-        context = AgentContext(ledger, processed, outbox, clients.throttle.now_ms, SYSTEM_RUNTIME.jitter, trio.sleep)
+        ledger, processed = load_sales(outbox, directory, identity.root)
+        context = AgentContext(ledger, processed, outbox, clients.throttle.now_ms, SYSTEM_RUNTIME.jitter)
         acks = FiscalAckStore(directory, identity.root)
         publisher = AcknowledgementPublisher(acks, context.sent.values(), on_progress)
         agents = []
@@ -134,7 +133,10 @@ async def run_agent(
             if not system.is_decommissioned:
                 config = load_register_config(outbox, system, identity.root)
                 agents.append(SystemAgent(system, config, clients.client(), context, publisher.on_progress))
-        await _take_over(agents, outbox, clients, acks if takes_over else None)
+        try:
+            await _take_over(agents, outbox, clients, acks if takes_over else None)
+        except ApiError as error:
+            raise ApiError(f"{error}. Cannot check what another agent has sent, so nothing was sent") from error
         task_status.started(len(agents))
         rejected = {sale.system: sale for sale in processed.values() if sale.rejection}
         async with trio.open_nursery() as nursery:
@@ -164,7 +166,7 @@ async def _declare_version(client: api.FiscalClient, outbox: FiscalOutbox, warn:
     while True:
         try:
             return await declare_version(client, outbox)
-        except PeerError:
+        except ApiError:
             warn("the fiscal API was not told the new software version yet; sales are sent regardless")
             await trio.sleep(_VERSION_RETRY_S)
 
@@ -179,31 +181,26 @@ async def _take_over(
     preexisting = set(json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]"))
     if not preexisting:
         return
-    predecessors = await fetch_predecessors(clients.client())
-    if isinstance(predecessors, api.RequestFailure):
-        raise PeerError(_CANNOT_CHECK.format(predecessors.message))
-    newest = {} if acks is None else await trio.to_thread.run_sync(acks.newest)
     waiting = deque(agent for agent in agents if agent.chain.system in preexisting)
-    errors = list[TapmeshError]()
+    newest = {} if acks is None else await trio.to_thread.run_sync(acks.newest)
 
     async def resume_waiting(client: api.FiscalClient) -> None:
-        while waiting and not errors:
+        while waiting:
             agent = waiting.popleft()
-            earlier = predecessors.get(agent.chain.system, [])
-            records = await fetch_records(client, *earlier, agent.chain.system)
-            if isinstance(records, api.RequestFailure):
-                errors.append(PeerError(_CANNOT_CHECK.format(records.message)))
-            elif acks is not None:
-                try:
-                    agent.take_over(History(records, newest.values() if earlier else ()))
-                except LedgerIncomplete as error:
-                    errors.append(error)
-            elif records:
-                errors.append(UsedElsewhere(_USED_ELSEWHERE.format(agent.register)))
+            history = await fetch_history(client, agent.chain.system, systems, newest.values())
+            if acks is not None:
+                agent.take_over(history)
+            elif history.records:
+                raise UsedElsewhere(
+                    f"another agent may have sent sales of {agent.register}. Concurrent agents would break the record "
+                    "chains. Make sure that it has stopped permanently, then start this one with --take-over"
+                )
 
-    async with trio.open_nursery() as nursery:
-        for _ in range(min(len(waiting), _CONCURRENT_LISTINGS)):
-            nursery.start_soon(resume_waiting, clients.client())
-    if errors:
-        raise errors[0]
+    systems = await list_resources(clients.client(), "systems")
+    try:
+        async with trio.open_nursery() as nursery:
+            for _ in range(min(len(waiting), _CONCURRENT_LISTINGS)):
+                nursery.start_soon(resume_waiting, clients.client())
+    except ExceptionGroup as failures:
+        raise failures.exceptions[0] from None
     outbox.keep_fact(PREEXISTING_SYSTEMS, "[]")

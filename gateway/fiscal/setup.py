@@ -18,7 +18,7 @@ from gateway.fiscal.client import ApiKey, FiscalClient
 from gateway.fiscal.company import Company, Location
 from gateway.fiscal.formats import JsonObject
 from gateway.fiscal.outbox import DIRECTORY, FiscalOutbox, FiscalSystem
-from gateway.fiscal.resources import DECOMMISSIONED, ApiResource, SetupFailed, list_resources, reconcile, send
+from gateway.fiscal.resources import DECOMMISSIONED, ApiError, ApiResource, list_resources, reconcile, send
 from gateway.fiscal.state import Chain
 from mesh.errors import LocalError
 from mesh.shell.system.files import read_private_file, write_new_file
@@ -82,7 +82,7 @@ class Setup:
         unit = max(matches, key=lambda unit: unit.id == stored, default=None)
         if stored is not None and (unit is None or unit.id != stored):
             if outbox.systems():
-                raise SetupFailed("the existing systems belong to another account: check --key. Nothing was changed")
+                raise ApiError("the existing systems belong to another account: check --key. Nothing was changed")
             key_path(directory).unlink(missing_ok=True)  # It belongs to the organisation of an abandoned attempt.
         body: JsonObject = {"content": {"name": name}, "metadata": {SIREN: company.siren}}
         action = "found"
@@ -101,7 +101,7 @@ class Setup:
         created = await send(client, "POST", "/subjects", {"content": subject}, scope=unit)
         key, secret = created.text("credentials", "key"), created.text("credentials", "secret")
         if not key or not secret:
-            raise SetupFailed("the API returned no secret for the new key: run this command again")
+            raise ApiError("the API returned no secret for the new key: run this command again")
         write_new_file(path, f"{key}\n{secret}\n".encode(), private=True)
         self._report(f"new: API key in {path}")
 
@@ -151,7 +151,7 @@ class Setup:
 
         A branch that the systems of another event use is never renamed.
         """
-        hosts = {_producer(system)[0]: system.text("location", "id") for system in systems if not system.is_retired}
+        hosts = {system.producer[0]: system.text("location", "id") for system in systems if not system.is_retired}
         shared = {location for number, location in hosts.items() if not number.startswith(self._venue)}
         pairs = []
         for index, site in enumerate(sites):
@@ -182,7 +182,7 @@ class Setup:
                 outbox.keep_fact(PREEXISTING_SYSTEMS, json.dumps(sorted({*preexisting, system.id})))
             outbox.keep_system(system)
         elif (remote := generations.get(active.generation)) is None or remote.id != active.id:
-            raise SetupFailed(f"this account has no system {active.id} for {register}: check --api and --key")
+            raise ApiError(f"this account has no system {active.id} for {register}: check --api and --key")
         elif remote.is_retired:
             self._report(f"DECOMMISSIONED: the system for {register}. Replace it with 'tapmesh fiscal reset'")
         else:
@@ -222,15 +222,8 @@ class Setup:
 
     def _generations(self, register: str, systems: Sequence[ApiResource]) -> dict[int, ApiResource]:
         number = self._number(register)
-        producers = zip(map(_producer, systems), systems, strict=True)
-        return {int(suffix): system for (prefix, suffix), system in producers if prefix == number}
+        return {system.producer[1]: system for system in systems if system.producer[0] == number}
 
 
 def _software() -> JsonObject:
     return {"software": {"name": "tapmesh", "version": VERSION}}
-
-
-def _producer(system: ApiResource) -> tuple[str, str]:
-    """Split `producer.number` into the register's part and the generation."""
-    prefix, _, generation = system.text("producer", "number").rpartition("-")
-    return prefix, generation

@@ -8,10 +8,8 @@ from pathlib import Path
 
 from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, Replaying, Stopped
-from gateway.fiscal.sales_source import LedgerSalesSource
-from gateway.fiscal.service import load_abandoned_logs
+from gateway.fiscal.service import load_sales
 from mesh.core.certificate import VenueRoot
-from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _MINUTE_MS = 60_000
 _REJECTIONS_SHOWN = 10
@@ -59,13 +57,10 @@ class RegisterFiscalStatus:
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
     """Return the status of every register that has a system or pending sales."""
-    ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms)
-    ledger.refresh()
-    ledger.abandoned_logs = load_abandoned_logs(outbox)
+    ledger, sent = load_sales(outbox, directory, root)
     systems = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
     register_by_log = {log_id: name for name, register in ledger.registers.items() for log_id in register.logs}
     register_by_system = {system.id: system.register for system in outbox.systems()}
-    sent = {sale.nonce: sale for sale in outbox.sales()}
     by_register = defaultdict[str | None, list[ProcessedSale]](list)
     for sale in sent.values():
         by_register[register_by_system.get(sale.system) or register_by_log.get(sale.log_id)].append(sale)

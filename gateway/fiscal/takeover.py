@@ -6,34 +6,24 @@ outcome all rely on these functions, so that none of them declares a sale twice.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from gateway.fiscal.chain import step
 from gateway.fiscal.formats import document_number
-from gateway.fiscal.lookup import RemoteRecord
+from gateway.fiscal.lookup import History, RemoteRecord
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Buffer, Live, New, RecordAccepted, Replaying
 from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import Declared, RecordStep
 from gateway.fiscal.sales_source import LedgerSale
 from gateway.fiscal.state import Chain, InFlightRequest, Rejection, SendMode
-from mesh.core.fiscal_mark import FiscalMark
 from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError
 
 
 class LedgerIncomplete(LocalError):
     """The API has sales that the local ledger lacks. They would be declared again when they arrive."""
-
-
-@dataclass(frozen=True, slots=True)
-class History:
-    """The records of all of a register's systems, oldest first."""
-
-    records: Sequence[RemoteRecord]
-    acknowledgements: Iterable[FiscalMark] = ()
-    """Given if the register was reset, because they also cover the sales that were left to the accountant."""
 
 
 def restore_chain(system: str, history: History, config: Declared) -> Chain:

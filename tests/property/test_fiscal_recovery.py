@@ -9,10 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from gateway.fiscal.lookup import fetch_records
+from gateway.fiscal.lookup import History, fetch_records
 from gateway.fiscal.phases import Stopped
 from gateway.fiscal.replay_hash import HashVariant
-from gateway.fiscal.takeover import History, LedgerIncomplete
+from gateway.fiscal.resources import ApiError
+from gateway.fiscal.takeover import LedgerIncomplete
 from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.state import RecordRefusal
 from mesh.core.fiscal_mark import FiscalState
@@ -143,7 +144,8 @@ async def test_incomplete_listing_is_not_trusted(agent):
     await agent.finishes()
     ((system, chain),) = agent.api.state.chains.items()
     agent.api.state = agent.api.state.with_chain(system, replace(chain, records=dict(list(chain.records.items())[1:])))
-    assert "only some records" in (await fetch_records(agent.client, system)).message
+    with pytest.raises(ApiError, match="only some records"):
+        await fetch_records(agent.client, system)
 
 
 @pytest.mark.parametrize(
