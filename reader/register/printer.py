@@ -14,7 +14,7 @@ import tty
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final, Self, TypeAlias
+from typing import Final, TypeAlias
 
 import trio
 
@@ -40,22 +40,6 @@ _PRINTING_S: Final = 1.0
 _Stream: TypeAlias = trio.SocketStream | trio.lowlevel.FdStream
 
 
-class PrintFailure(Message):
-    """The message for staff about a failed job.
-
-    `may_have_printed` is False only if no byte of the job was sent. Otherwise all or part of the job may be on paper,
-    or may come out of the printer's buffer later.
-    """
-
-    __slots__ = ("may_have_printed",)
-    may_have_printed: bool
-
-    def __new__(cls, message: Message, *, may_have_printed: bool) -> Self:
-        failure = super().__new__(cls, message)
-        failure.id, failure.values, failure.may_have_printed = message.id, message.values, may_have_printed
-        return failure
-
-
 class Printer:
     def __init__(self, location: str, patience_s: float = PRINT_S_MAX) -> None:
         """`location` is HOST:PORT or a device file such as /dev/usb/lp0. Raise `LocalError` otherwise."""
@@ -69,32 +53,28 @@ class Printer:
         self._reports_status = False
         """True once the printer has answered a status request."""
 
-    async def print(
-        self, data: bytes | Callable[[], Awaitable[bytes]], *, needs_paper: bool = True
-    ) -> PrintFailure | None:
-        """Send a job within the timeout. Return None on success.
+    async def print(self, data: bytes | Callable[[], Awaitable[bytes]], *, needs_paper: bool = True) -> Message | None:
+        """Send a job within the timeout. Return None on success, or else a message for staff.
 
         A printer that reports a fault does not get the job, and the unsent part of a failed job is discarded, so that
         it cannot print unexpectedly later. A job without `needs_paper`, such as a drawer pulse, is always sent.
         If `data` is a function, it is called only once the printer has passed its status check.
         """
-        is_sent = False
         try:
             with trio.fail_after(self.patience_s) as timeout:
                 async with self._lock, self._connected() as stream:
                     status = await self._status_before_job(stream) if needs_paper else {}
                     if fault := describe_fault(status):
-                        return PrintFailure(fault, may_have_printed=False)
+                        return fault
                     job = data if isinstance(data, bytes) else await data()
-                    is_sent = True
                     await stream.send_all(job)
                     await _drain(stream)
                     timeout.deadline = math.inf  # The job is delivered, and the last check has its own timeouts.
                     if status and (fault := describe_fault(await _status_after_job(stream, status))):
-                        return PrintFailure(INTERRUPTED.format(fault=fault), may_have_printed=True)
+                        return INTERRUPTED.format(fault=fault)
                     return None
         except (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, termios.error) as error:
-            return PrintFailure(self._describe_error(error), may_have_printed=is_sent)
+            return self._describe_error(error)
 
     def _describe_error(self, error: Exception) -> Message:
         match error:

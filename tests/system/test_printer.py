@@ -147,7 +147,7 @@ async def test_stopped_printer_gets_no_receipt_until_it_is_ready(fault: str) -> 
     async with listening(stopped) as where:
         printer = Printer(where)
         failure = await printer.print(JOB)
-        assert (failure, failure.may_have_printed, await stopped.sheet()) == (message, False, b"")
+        assert (failure, await stopped.sheet()) == (message, b"")
         stopped.status = READY
         assert (await printer.print(JOB), await stopped.sheet()) == (None, JOB)
 
@@ -169,7 +169,7 @@ async def test_fault_during_the_job_is_a_failure_that_may_have_printed(fault: st
     status, message = FAULTS[fault]
     async with listening(FakePrinter(after_job=status)) as where:
         failure = await Printer(where).print(JOB)
-    assert failure.may_have_printed and failure.endswith(message)
+    assert failure.startswith("The receipt may be incomplete") and failure.endswith(message)
     assert render(failure, {INTERRUPTED.id: "Abbruch. {fault}", message.id: "Fehler."}) == "Abbruch. Fehler."
 
 
@@ -234,14 +234,14 @@ async def test_printer_that_stops_reporting_its_status_times_out() -> None:
         assert await printer.print(JOB) is None
         printer.patience_s = 0.1
         failure = await printer.print(JOB)
-        assert (failure, failure.may_have_printed) == (TIMED_OUT, False)
+        assert failure == TIMED_OUT
 
 
-@pytest.mark.parametrize(("behaves", "may_have_printed"), [(goes_away_in_the_middle, True), (hangs_up, False)])
-async def test_printer_that_goes_away_is_named(behaves: Behaviour, may_have_printed: bool) -> None:
+@pytest.mark.parametrize("behaves", [goes_away_in_the_middle, hangs_up])
+async def test_printer_that_goes_away_is_named(behaves: Behaviour) -> None:
     async with listening(behaves) as where:
         failure = await Printer(where).print(LONG_JOB)
-    assert (failure, failure.may_have_printed) == (DISCONNECTED, may_have_printed)
+    assert failure == DISCONNECTED
 
 
 async def test_printer_that_is_not_there_is_named(tmp_path: Path) -> None:
