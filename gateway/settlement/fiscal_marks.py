@@ -54,7 +54,7 @@ class FiscalAckStore:
 
     The agent calls :meth:`newest` at startup and :meth:`put` after each accepted record. Frequent calls are cheap for
     the mesh, because gateways relay only the newest acknowledgement. On a replacement machine, wait until a gateway has
-    forwarded everything before calling :meth:`newest`, then submit the sales that follow.
+    forwarded everything before calling :meth:`newest`.
 
     Methods raise `LocalError`, or `StorageError` if the disk fails; nothing is stored in either case.
     """
@@ -128,8 +128,8 @@ class FiscalAckStore:
         except (apsw.Error, PeerError) as error:
             raise StorageError(
                 f"{self._path} cannot be used ({error}). Registers receive no fiscal acknowledgements until this is "
-                f"fixed: check the disk. If the file is damaged, move it away and restart the agent, which resumes "
-                f"from the acknowledgements in the mesh"
+                f"fixed: check the disk. If the file is damaged, move it away and restart the agent, which writes "
+                f"the acknowledgements again"
             ) from error
 
 

@@ -6,8 +6,8 @@
                                      acknowledged_ms, recorded_ms, begun, outage, certificate]
     mark    = payload || Ed25519 signature over "tapmesh/fiscal-mark/1" || payload      (64 bytes, RFC 8032)
 
-The settlement service signs them. They tell a register what was submitted, and let a fiscal agent on another machine
-resume without duplicates. A register's receipt numbers are consecutive across restarts, so they order marks even
+The settlement service signs them. They tell a register what was submitted, and a fiscal agent on another machine which
+sales a reset left out. A register's receipt numbers are consecutive across restarts, so they order marks even
 across logs. See docs/spec/entry.md.
 """
 

@@ -20,7 +20,7 @@ from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file
 from tests.programs import PATIENCE_S, TREE, unwrap
 from tests.system.processes import LOOPBACK, Enrolled, own_venue
 
-NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over"}
+NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over", "retries_rejected"}
 """Options that select the device or apply to a single start."""
 
 
