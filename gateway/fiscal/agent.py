@@ -103,7 +103,7 @@ class SystemAgent:
         """Adopt and persist the progress that the API has recorded. See :meth:`SalesQueue.take_over`."""
         self.chain, processed = self._queue.take_over(history, self._context.now_ms())
         self._context.outbox.save_chain(self.chain, processed)
-        last = max((sale for sale in processed if not sale.copy), key=lambda sale: sale.receipt, default=None)
+        last = next((sale for sale in reversed(processed) if not sale.copy), None)
         self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), sale=last))
 
     @property
@@ -127,7 +127,7 @@ class SystemAgent:
         before = self.chain
         try:
             due = self._queue.due(self.chain, self._context.now_ms())
-        except NoPriceList as error:
+        except (NoPriceList, LedgerIncomplete) as error:
             self._report_error(str(error))
             return IDLE_S
         self._step(due)

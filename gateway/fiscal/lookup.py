@@ -78,7 +78,7 @@ async def fetch_records(client: FiscalClient, *systems: str) -> list[RemoteRecor
     for system in systems:
         listed = await list_resources(client, "records", system_id=system)
         found = dict[int | str, RemoteRecord]()
-        for item in sorted(listed, key=lambda item: item.text("journal", "signed_at")):
+        for item in listed:
             if item.text("system", "id") != system or item.text("state") in REJECTED_STATES:
                 continue
             source = _ENTRY.fullmatch(item.metadata("entry"))
@@ -87,8 +87,13 @@ async def fetch_records(client: FiscalClient, *systems: str) -> list[RemoteRecor
                 found[record.position or record.record_id] = record
         if any(record.position > len(listed) for record in found.values()):
             raise ApiError(f"the API lists only some records of system {system}")
-        records += sorted(found.values(), key=lambda record: record.position)
+        records += sorted(found.values(), key=_chain_order)
     return records
+
+
+def _chain_order(record: RemoteRecord) -> tuple[int, ...]:
+    """Return a sort key, because the API lists records in no stated order. Their times never decrease."""
+    return record.position, record.at_ms, *((record.source.seq, record.source.step) if record.source else ())
 
 
 def _parse_record(item: ApiResource, source: re.Match[str] | None, number: str) -> RemoteRecord:

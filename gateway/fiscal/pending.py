@@ -13,7 +13,7 @@ from gateway.fiscal.phases import Due
 from gateway.fiscal.records import Declared, FiscalRecord, copy_record, records_of
 from gateway.fiscal.sales_source import LedgerSale, PendingSales
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import find_processed, restore_chain, sale_keys
+from gateway.fiscal.takeover import LedgerIncomplete, find_processed, restore_chain, sale_keys
 from mesh.core.entry import Entry
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import SaleBody
@@ -46,10 +46,13 @@ class SalesQueue:
         return len(self._sales)
 
     def due(self, chain: Chain, now_ms: int) -> Due:
-        """Build the chain's next `Due` event, or raise `NoPriceList` if the first sale is blocked."""
+        """Build the chain's next `Due` event. Raise `NoPriceList` or `LedgerIncomplete` if it is blocked."""
         register_ms = self._ledger.register_ms(self._config.register)
         if not self._sales and self._ledger.has_new_entries(self._config.register):
             self._refresh(chain)
+        if chain.in_progress is not None and not (self._sales and _is_in_progress(self._sales[0], chain)):
+            self._sales.clear()
+            raise LedgerIncomplete("a partly declared sale is missing from the ledger: let a gateway forward it again")
         if not self._sales:
             return Due(now_ms, register_ms)
         has_intention = chain.intention is not None
@@ -91,8 +94,7 @@ class SalesQueue:
 
     def _load(self, sales: Iterable[LedgerSale], chain: Chain) -> None:
         # A partly submitted sale stays first, even if older sales have arrived since.
-        first = chain.in_progress and (chain.in_progress.log_id, chain.in_progress.seq)
-        self._sales = deque(sorted(sales, key=lambda sale: (sale.entry.log_id, sale.entry.seq) != first))
+        self._sales = deque(sorted(sales, key=lambda sale: not _is_in_progress(sale, chain)))
         self._records = sum(map(_count_records, self._sales))
 
     def _first_records(self) -> tuple[FiscalRecord, ...]:
@@ -106,6 +108,11 @@ class SalesQueue:
         # A refund is not a RECEIPT record, so its own reversal cannot reference it.
         original = None if original is None or original.about else original
         return records_of(entry, body, self._config, self._ledger.prices(entry, body), original)
+
+
+def _is_in_progress(sale: LedgerSale, chain: Chain) -> bool:
+    source = chain.in_progress
+    return source is not None and (sale.entry.log_id, sale.entry.seq) == (source.log_id, source.seq)
 
 
 def _count_records(sale: LedgerSale) -> int:

@@ -19,7 +19,6 @@ from gateway.fiscal_trial.state import (
     new_id,
     secret_bytes,
 )
-from gateway.fiscal_trial.vat import VAT_EXEMPTIONS, VAT_RATES  # noqa: F401 (re-exported)
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 ACCOUNT_COLLECTIONS: Final = ("organizations", "subjects")

@@ -16,8 +16,8 @@ from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import records_of
 from gateway.fiscal.settings import Settings, WristbandPayment
 from gateway.fiscal_trial.initial_state import create_state, set_up_venue
-from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.rules import TrialContext, handle_request
+from gateway.fiscal_trial.vat import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.wire import TrialRequest
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind

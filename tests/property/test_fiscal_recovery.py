@@ -166,9 +166,6 @@ async def test_takeover_recognises_sales_without_full_metadata(agent, tmp_path, 
     await agent.finishes()
     assert agent.api.journal["cancellations"] == 1
     edit_metadata(agent.api, edit)
-    agent.api.state = replace(
-        agent.api.state, settings=agent.api.state.settings.with_value("time_format", "nanoseconds")
-    )
     await agent.takes_over(tmp_path / "second")
     assert [bool(sale.record) for sale in agent.outbox.sales()] == [True] * 3
     agent.api.now_ms += 25 * HOUR_MS
@@ -201,3 +198,18 @@ async def test_request_stored_by_an_earlier_release_is_rebuilt(agent):
     agent.starts()
     await agent.finishes()
     assert declared(agent) == [1]
+
+
+async def test_request_in_doubt_waits_for_its_sale_after_a_ledger_restore(agent):
+    sell(agent, BEERS)
+    await agent.works()
+    agent.api.loses = "lost answer"
+    await agent.works()
+    agent.api.loses = ""
+    agent.register.arrived[agent.register.logs[-1].log_id] -= 1
+    agent.starts()
+    await agent.works()
+    assert "missing from the ledger" in agent.news[-1].error
+    sell(agent, BEERS)
+    await agent.finishes()
+    assert declared(agent) == [1, 2]
