@@ -209,7 +209,7 @@ class Register:
 
     async def _receipt(self, number: int, *, prints: bool) -> RegisterReply:
         recorded = await self._issuer.find_sale(number)
-        english, translated = [await self._issuer.build(recorded, translate) for translate in (str, self.translate)]
+        english, translated = await self._issuer.build(recorded, str, self.translate)
         status = ""
         if prints:
             copy = self._issuer.print(recorded, translated, self.cashier)

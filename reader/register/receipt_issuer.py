@@ -47,14 +47,16 @@ class ReceiptIssuer:
         product = None if catalogue is None else catalogue.product(line.product)
         return "" if product is None else product.name
 
-    async def build(self, recorded: RecordedSale, translate: Translate) -> CustomerReceipt:
-        """Return the receipt as a screen shows it: as an unnumbered copy, once it has been printed."""
-        sale = recorded.sale
+    async def build(self, recorded: RecordedSale, *translations: Translate) -> list[CustomerReceipt]:
+        """Return the receipt in each language as a screen shows it: as an unnumbered copy, once it has been printed."""
+        sale, currency = recorded.sale, self._currency()
         corrects = await scan_own_entries(self._device, partial(find_receipt_number, sale.about)) if sale.about else 0
-        heading, name_of = self._heading(recorded, translate), partial(self.product_name, sale)
-        return build_receipt(
-            sale, heading, name_of, self._currency(), corrects, translate, rounding_minor=recorded.rounding_minor
-        )
+        build = partial(build_receipt, rounding_minor=recorded.rounding_minor)
+        name_of = partial(self.product_name, sale)
+        return [
+            build(sale, self._heading(recorded, translate), name_of, currency, corrects, translate)
+            for translate in translations
+        ]
 
     def _heading(self, recorded: RecordedSale, translate: Translate) -> ReceiptHeading:
         config, certificate = self._device.venue.document(), self._device.certificate
