@@ -14,7 +14,7 @@ import trio
 
 from gateway.fiscal import service
 from gateway.fiscal.agent import AgentProgress
-from gateway.fiscal.cli_setup import FILE, directory_option, probe, setup
+from gateway.fiscal.cli_setup import directory_option, probe, setup
 from gateway.fiscal.client import REQUEST_TIMEOUT_S
 from gateway.fiscal.export import build_export, check_export
 from gateway.fiscal.formats import format_euros, format_timestamp
@@ -22,6 +22,7 @@ from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from gateway.fiscal.reset import reset_register, unsent_rows
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
+from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import parse_venue_root

@@ -21,6 +21,7 @@ from gateway.fiscal.probe_requests import ProbeSession
 from gateway.fiscal.resources import ApiError
 from gateway.fiscal.settings import read_settings
 from gateway.fiscal.setup import SIREN, Setup, key_path, read_key
+from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
@@ -28,7 +29,6 @@ from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.files import read_file, write_new_file
 
-FILE: Final = click.Path(path_type=Path, dir_okay=False)
 directory_option = click.option(
     "--dir",
     "directory",
