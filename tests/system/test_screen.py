@@ -216,6 +216,9 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
     staff.reads("The reader does not answer")
     with reader(device, field.port, screen["port"]) as again:
         again.until("screen")
+        # If the kill preceded the record that PAID was shown, it is shown again and the wristband must leave first.
+        again.until("green", "balance")
+        field.present_again(again, staff)
         staff.type("51")
         staff.touch("Pay")
         staff.sees("red", "DECLINED")
