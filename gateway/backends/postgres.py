@@ -23,7 +23,7 @@ from gateway.backends.delivery import BackendResponse, DeliveryStatus
 from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
 from gateway.backends.postgres_tables import TAPS, EventTable
 from gateway.backends.sale_event import AnyEvent
-from gateway.upstreams.addresses import PostgresAddress
+from gateway.upstreams.postgres import PostgresAddress
 from mesh.redaction import redact
 from mesh.views.config.document import VenueConfig
 

@@ -8,10 +8,10 @@ from importlib.util import find_spec
 from gateway.upstreams.addresses import (
     BACKEND_ONLY_PROBLEM,
     BACKEND_ONLY_REMEDY,
-    PostgresAddress,
     is_backend_only,
     parse_upstreams,
 )
+from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.settlement import BadUpstream
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error

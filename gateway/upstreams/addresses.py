@@ -3,25 +3,20 @@
 from __future__ import annotations
 
 import ipaddress
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from hashlib import sha256
 from typing import Final, TypeAlias
-from urllib.parse import SplitResult, unquote, unquote_plus, urlsplit
+from urllib.parse import SplitResult, urlsplit
 
+from gateway.upstreams.address_parts import ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
+from gateway.upstreams.postgres import POSTGRES_PREFIXES, PostgresAddress, parse_postgres_address
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress, parse_upstream
-from mesh.redaction import PUBLIC_PARAMETERS, redact_address
+from mesh.redaction import redact_address
 from mesh.shell.net.network import Endpoint
 
 _JSON_PREFIX: Final = "json+"
-_SALES_PREFIX: Final = "sales+"
 _SALES_KEY_SUFFIX: Final = "#sales"
-_POSTGRES_SCHEMES: Final = ("postgresql", "postgres")
 _DEFAULT_PORTS: Final = {"https": 443, "http": 80}
-_PASSWORD: Final = re.compile(r"^(postgres(?:ql)?://[^:@/]*):([^@/]*)(?=@)")
-"""The password as libpq finds it. Unlike `urlsplit`, libpq allows "#", "?" and brackets in it."""
-_ENCODING_HINT: Final = "In a name or password, write @ as %40, / as %2F and % as %25"
 ADDRESS_FORMS: Final = (
     "https://HOST:PORT is a settlement service, json+https://HOST/PATH a backend that is sent JSON, and "
     "postgresql://USER@HOST/DATABASE a table. A backend also receives itemised sales if its address begins with sales+"
@@ -42,12 +37,12 @@ class WebAddress:
     @property
     def key(self) -> str:
         """The key of this backend's delivery state in the outbox."""
-        return _storage_key(str(self), self.target.partition("?")[2])
+        return storage_key(str(self), self.target.partition("?")[2])
 
     @property
     def secrets(self) -> list[str]:
         """The parts of the address that must never be printed."""
-        return _query_secrets(self.target.partition("?")[2])
+        return query_secrets(self.target.partition("?")[2])
 
     @property
     def authority(self) -> str:
@@ -58,34 +53,8 @@ class WebAddress:
 
     def __str__(self) -> str:
         """The address without its query, which may contain a secret."""
-        scheme = f"{_SALES_PREFIX if self.wants_sales else ''}json+{'https' if self.is_tls else 'http'}"
+        scheme = f"{SALES_PREFIX if self.wants_sales else ''}json+{'https' if self.is_tls else 'http'}"
         return f"{scheme}://{self.authority}{self.target.partition('?')[0]}"
-
-
-@dataclass(frozen=True, slots=True)
-class PostgresAddress:
-    """A PostgreSQL database, given as a libpq connection URI."""
-
-    conninfo: str
-    wants_sales: bool = False
-
-    @property
-    def key(self) -> str:
-        """The key of this backend's delivery state in the outbox."""
-        return _storage_key(str(self), urlsplit(_without_password(self.conninfo)).query)
-
-    @property
-    def secrets(self) -> list[str]:
-        """The parts of the address that must never be printed."""
-        password = match[2] if (match := _PASSWORD.match(self.conninfo)) else ""
-        return [password, unquote(password), *_query_secrets(_without_password(self.conninfo).partition("?")[2])]
-
-    def __str__(self) -> str:
-        """The address without its password and query."""
-        parts = urlsplit(_without_password(self.conninfo))
-        user, at, host = parts.netloc.rpartition("@")
-        scheme = f"{_SALES_PREFIX if self.wants_sales else ''}postgresql"
-        return f"{scheme}://{user.partition(':')[0]}{at}{host}{parts.path}"
 
 
 BackendAddress: TypeAlias = WebAddress | PostgresAddress
@@ -121,35 +90,19 @@ def is_sales_key(key: str) -> bool:
     return key.endswith(_SALES_KEY_SUFFIX)
 
 
-def _storage_key(name: str, query: str) -> str:
-    """Distinguish addresses that differ only in their query. The query is hashed because it may contain a secret."""
-    name = name.removeprefix(_SALES_PREFIX)  # Asking for sales does not resend the taps.
-    return f"{name}#{sha256(query.encode()).hexdigest()[:16]}" if query else name
-
-
-def _without_password(address: str) -> str:
-    return _PASSWORD.sub(r"\1", address)
-
-
-def _query_secrets(query: str) -> list[str]:
-    pairs = [parameter.partition("=") for parameter in query.split("&")]
-    values = [value or name for name, _, value in pairs if name not in PUBLIC_PARAMETERS]
-    return [form for value in values for form in (value, unquote(value), unquote_plus(value))]
-
-
 def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     """Parse addresses, dropping duplicates. Raises :class:`BadUpstream` for an invalid one."""
     texts = dict.fromkeys(urls)
     return [
-        _parse_with_sales(text) if text.startswith(_SALES_PREFIX) else _parse(text)
+        _parse_with_sales(text) if text.startswith(SALES_PREFIX) else _parse(text)
         for text in texts
-        if _SALES_PREFIX + text not in texts  # That address receives the taps too.
+        if SALES_PREFIX + text not in texts  # That address receives the taps too.
     ]
 
 
 def _parse_with_sales(text: str) -> BackendAddress:
-    rest = text.removeprefix(_SALES_PREFIX)
-    address = _parse(rest) if rest.startswith((_JSON_PREFIX, *_POSTGRES_SCHEMES)) else None
+    rest = text.removeprefix(SALES_PREFIX)
+    address = _parse(rest) if rest.startswith((_JSON_PREFIX, *POSTGRES_PREFIXES)) else None
     if not isinstance(address, BackendAddress):
         raise BadUpstream(
             f"{redact_address(text)!r} is not a backend's address: write sales+json+https://HOST/PATH or "
@@ -159,23 +112,19 @@ def _parse_with_sales(text: str) -> BackendAddress:
 
 
 def _parse(text: str) -> AnyAddress:
+    if text.lower().startswith(POSTGRES_PREFIXES):
+        return parse_postgres_address(text)
     safe = redact_address(text)
     try:
-        parts = urlsplit(_without_password(text).removeprefix(_JSON_PREFIX))
+        parts = urlsplit(text.removeprefix(_JSON_PREFIX))
         port = parts.port
     except ValueError:
         # The parser's message quotes what it took for the port, which may be a password.
         raise BadUpstream(
-            f"{safe!r} is not an address: its host or port is invalid. {_ENCODING_HINT}. {ADDRESS_FORMS}"
+            f"{safe!r} is not an address: its host or port is invalid. {ENCODING_HINT}. {ADDRESS_FORMS}"
         ) from None
     if text.startswith(_JSON_PREFIX):
         return _parse_web_address(text, parts, port)
-    if parts.scheme in _POSTGRES_SCHEMES:
-        if _has_misplaced_password(text, parts):
-            raise BadUpstream(
-                f"{safe!r} is ambiguous: write postgresql://USER@HOST/DATABASE?NAME=VALUE. {_ENCODING_HINT}"
-            )
-        return PostgresAddress(text)
     if parts.scheme == "https" and parts.path not in {"", "/"}:
         raise BadUpstream(
             f"{safe!r} has a path, which a settlement service address must not have. For a backend write json+{safe}"
@@ -185,17 +134,6 @@ def _parse(text: str) -> AnyAddress:
     if not parts.hostname or port is None:
         raise BadUpstream(f"{safe!r} is not the address of a settlement service. Example: https://127.0.0.1:7443")
     return parse_upstream(text)
-
-
-def _has_misplaced_password(text: str, parts: SplitResult) -> bool:
-    """True if libpq could take part of a password for a user, host or database name, all of which are printed."""
-    authority = text.partition("://")[2].partition("/")[0]
-    names = "".join(parameter.partition("=")[0] for parameter in parts.query.split("&"))
-    return (
-        authority.count("@") > min(1, parts.netloc.count("@"))
-        or ("@" in parts.path + names + ("" if parts.query else parts.fragment) and (":" in authority or not authority))
-        or "password=" in (parts.netloc + parts.path).lower()
-    )
 
 
 def _parse_web_address(text: str, parts: SplitResult, port: int | None) -> WebAddress:

@@ -18,7 +18,7 @@ from gateway.backends.delivery import BackendResponse, DeliveryStatus
 from gateway.backends.event import BackendEvent
 from gateway.backends.postgres import PostgresBackend
 from gateway.backends.postgres_tables import TAPS
-from gateway.upstreams.addresses import PostgresAddress
+from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.currency import currency_of
 from mesh.views.config.document import VenueConfig
 from tests.system.postgres import Server, postgres

@@ -15,7 +15,7 @@ from gateway.backends.notices import BackendRolledBack, BackendUnavailable
 from gateway.backends.postgres_tables import TAPS
 from gateway.backends.worker import DeliveryWorker
 from gateway.settlement_api import OfferedBatch
-from gateway.upstreams.addresses import PostgresAddress
+from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.kinds import Role
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.test_reckoning import document

@@ -6,7 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.backends.postgres import PostgresBackend
-from gateway.upstreams.addresses import PostgresAddress, parse_upstreams
+from gateway.upstreams.addresses import parse_upstreams
+from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.settlement import BadUpstream
 from mesh.cli import main
 from mesh.errors import LocalError

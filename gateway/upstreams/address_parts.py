@@ -1,0 +1,25 @@
+"""What the addresses of all backends share: the prefix for sales, the storage key, and secrets in the query."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final
+from urllib.parse import unquote, unquote_plus
+
+from mesh.redaction import PUBLIC_PARAMETERS
+
+SALES_PREFIX: Final = "sales+"
+ENCODING_HINT: Final = "In a name or password, write @ as %40, / as %2F and % as %25"
+
+
+def storage_key(name: str, query: str) -> str:
+    """Distinguish addresses that differ only in their query. The query is hashed because it may contain a secret."""
+    name = name.removeprefix(SALES_PREFIX)  # Asking for sales does not resend the taps.
+    return f"{name}#{sha256(query.encode()).hexdigest()[:16]}" if query else name
+
+
+def query_secrets(query: str) -> list[str]:
+    """Return the values in a query that must never be printed, both encoded and decoded."""
+    pairs = [parameter.partition("=") for parameter in query.split("&")]
+    values = [value or name for name, _, value in pairs if name not in PUBLIC_PARAMETERS]
+    return [form for value in values for form in (value, unquote(value), unquote_plus(value))]
