@@ -30,6 +30,9 @@ from mesh.core.kinds import Lane
 _PER_BATCH_OVERHEAD_BYTES = 32
 """Upper bound on the CBOR framing of one batch: array header, log id, count and length."""
 _UPLOAD_OVERHEAD_BYTES = 16
+_FAILOVER_S = 60.0
+"""An outage this short may be a failover of the service or its database, whose end must be noticed promptly."""
+_FAILOVER_RETRY_S = 2.0
 _RETRIES_AT_FULL_RATE = 16
 _RETRY_SLOWDOWN_MAX = 20
 _INITIAL_UPLOAD_BYTES = 16 * 1024
@@ -174,6 +177,8 @@ class Forwarder:
         self._control_only_upload: int | None = None
         """The number of the last upload that contained only control logs."""
         self._failures = 0
+        self._paused_s = 0.0
+        """The sum of the pauses since the last success."""
         self._ignores_heads = False
         self.pace = UploadPacer()
 
@@ -242,7 +247,7 @@ class Forwarder:
 
     def answered(self, sent: Sequence[SentBatch], outcomes: Sequence[BatchResult], now: float) -> UploadProgress:
         """Update the cursors from an upload's response. `outcomes` has one result per item of `sent`, in order."""
-        self._failures = 0
+        self.succeeded()
         self._upload_count += 1
         refused: dict[bytes, str] = {}
         for batch, result in zip(sent, outcomes, strict=True):
@@ -268,11 +273,20 @@ class Forwarder:
             refused=tuple(refused.items()),
         )
 
+    def succeeded(self) -> None:
+        """Record that the service works, so that the next outage starts with short pauses again."""
+        self._failures, self._paused_s = 0, 0.0
+
     def failed(self) -> float:
-        """Record a failed request, and return the seconds to wait before retrying."""
+        """Record a failed request, and return the seconds to wait before retrying.
+
+        Pauses stay within `_FAILOVER_RETRY_S` for the first `_FAILOVER_S` of an outage, and then grow with its length.
+        """
         self._failures += 1
         self.pace.lost()
-        return self._backoff_s(self._failures)
+        pause_s = self._backoff_s(self._failures, max(_FAILOVER_RETRY_S, self._paused_s - _FAILOVER_S))
+        self._paused_s += pause_s
+        return pause_s
 
     def refused(self) -> dict[bytes, str]:
         """Return the service's reason for each currently refused log, by log id."""
@@ -296,9 +310,9 @@ class Forwarder:
         slowdown = min(_RETRY_SLOWDOWN_MAX, 1 + len(self._refused) // _RETRIES_AT_FULL_RATE)
         self._refused[log_id] = _RefusedLog(now + slowdown * self._backoff_s(attempts), attempts, reason)
 
-    def _backoff_s(self, attempts: int) -> float:
+    def _backoff_s(self, attempts: int, ceiling_s: float = limits.UPSTREAM_RETRY_S_MAX) -> float:
         """Exponential backoff, with jitter so that gateways do not all retry at once."""
-        longest = min(limits.UPSTREAM_RETRY_S_MAX, limits.UPSTREAM_RETRY_S * 2.0 ** min(attempts - 1, 16))
+        longest = min(ceiling_s, limits.UPSTREAM_RETRY_S_MAX, limits.UPSTREAM_RETRY_S * 2.0 ** min(attempts - 1, 16))
         return longest * self._random.uniform(0.5, 1.0)
 
 

@@ -216,6 +216,7 @@ class Sender:
             if self.batches is not None:
                 self._count_published(await self.batches.publish_withheld())
             return self._forwarder.failed()
+        self._forwarder.succeeded()
         return UPSTREAM_POLL_S
 
     async def _synchronise(self) -> None:

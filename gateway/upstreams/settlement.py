@@ -192,7 +192,7 @@ class SettlementClient:
         if self._stream is None or self._connection is None:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 socket = await trio.open_tcp_stream(self.address.host, self.address.port)
-                stream = trio.SSLStream(socket, self._context, https_compatible=True)
+                stream = trio.SSLStream(socket, self._context, server_hostname=self.address.host, https_compatible=True)
                 self._stream, self._connection = stream, h11.Connection(h11.CLIENT)
                 peer = await handshake(stream, self._identity.root)
             if Role.SETTLEMENT not in peer.roles:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from itertools import accumulate
 from random import Random
 
 import pytest
@@ -202,13 +203,15 @@ def test_logs_take_turns():
     assert set(service.stored) == {long.log_id, *(one.log_id for one in short)}
 
 
-def test_pauses_grow_have_jitter_and_start_over_after_a_success():
+def test_retries_are_frequent_for_a_minute_and_then_back_off_with_jitter():
     forwarder = Forwarder(Random(7))
-    pauses = [forwarder.failed() for _ in range(12)]
-    assert pauses[0] < 1 < pauses[4] < pauses[9] <= UPSTREAM_RETRY_S_MAX
+    pauses = [forwarder.failed() for _ in range(60)]
+    first_minute = [pause for pause, end in zip(pauses, accumulate(pauses), strict=True) if end - pause < 60]
+    assert pauses[0] < 1 < max(first_minute) <= 2
+    assert UPSTREAM_RETRY_S_MAX / 2 <= min(pauses[-5:]) <= max(pauses) <= UPSTREAM_RETRY_S_MAX
     assert len(set(pauses)) == len(pauses)
     forwarder.answered([], [], 0.0)
-    assert forwarder.failed() < 1
+    assert forwarder.failed() < 1 < max(forwarder.failed() for _ in range(20)) <= 2
 
 
 def test_upload_never_exceeds_the_size_limit():
