@@ -15,8 +15,7 @@ from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.secret import format_secret, read_secrets
-from gateway.forwarding.manager import open_upstreams
-from gateway.forwarding.service import UpstreamReporter, report_status
+from gateway.forwarding.service import forward, report_status
 from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
@@ -44,11 +43,12 @@ def run(context: click.Context, options: ProgramOptions) -> None:
     with exit_on_error():
         addresses = parse_upstreams(options.upstreams)
         # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
-        run_program(replace(options, upstreams=()), partial(_run_gateway, addresses), role=Role.GATEWAY)
+        options = replace(options, program="gateway", upstreams=())
+        run_program(options, partial(_run_gateway, addresses), role=Role.GATEWAY)
 
 
 async def _run_gateway(addresses: list[AnyAddress], program: Program) -> None:
-    async with open_upstreams(program.device, addresses, UpstreamReporter(program, len(addresses)).report) as upstreams:
+    async with forward(program, addresses) as upstreams:
         async for line in program.typed:
             match line.split():
                 case ["status"]:

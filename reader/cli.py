@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -86,7 +87,7 @@ def run(
     with exit_on_error():
         translator = ENGLISH if texts is None else load_translator(texts, options.directory)
         screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
-        run_reader(options, device_path, screens, equipment, Output(options.as_json))
+        run_reader(replace(options, program="reader"), device_path, screens, equipment, Output(options.as_json))
 
 
 @reader.command("texts")

@@ -25,7 +25,7 @@ from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import ProgramOptions
+from mesh.shell.service.program import ProgramOptions, metrics_option
 from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.files import read_file
 from mesh.shell.system.output import Json, Output
@@ -80,6 +80,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
     help="Port of the register's web page.",
 )
 @click.option("--browser/--no-browser", default=True, help="Open the page in this machine's browser [default: yes].")
+@metrics_option
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 @click.pass_context
 def open_command(
@@ -143,6 +144,8 @@ def open_command(
             as_json=as_json,
             until_eof=False,
             network=False,
+            metrics=settings["metrics"],
+            program="stall",
         )
         device_path, card_terminal = settings["device_path"], settings["card_terminal"]
         screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)

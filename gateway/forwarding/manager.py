@@ -80,6 +80,24 @@ class UpstreamManager:
     def workers(self) -> list[DeliveryWorker]:
         return [worker for endpoint in self.endpoints.values() for worker in endpoint.workers]
 
+    @property
+    def addresses(self) -> list[AnyAddress]:
+        """The upstreams, in the order of :meth:`statuses`."""
+        return [*self.senders, *self._backends]
+
+    def count_delivered(self, address: AnyAddress) -> int:
+        """Count the entries or events delivered. A backend's count restarts when the local ledger is reopened."""
+        if isinstance(address, SettlementAddress):
+            return self.senders[address].counters.sent
+        return sum(worker.delivered_count for worker in self._workers_of(address))
+
+    def count_dead_letters(self, address: BackendAddress) -> int:
+        """Count a backend's dead letters as of its last delivery round, without reading the disk."""
+        return sum(worker.dead_letter_count for worker in self._workers_of(address))
+
+    def _workers_of(self, address: BackendAddress) -> list[DeliveryWorker]:
+        return self.endpoints[address].workers if address in self.endpoints else []
+
     async def resend(self) -> None:
         """Resend everything to every upstream."""
         for sender in self.senders.values():
@@ -88,7 +106,7 @@ class UpstreamManager:
             for worker in self.workers:
                 await worker.resend()
 
-    async def statuses(self) -> list[UpstreamStatus]:
+    async def statuses(self, *, list_dead_letters: bool = True) -> list[UpstreamStatus]:
         """Return the status of every upstream, settlement services first."""
         services = []
         for service, sender in self.senders.items():
@@ -96,15 +114,16 @@ class UpstreamManager:
             services.append(
                 UpstreamStatus(str(service), sender.reached, sender.remaining(), refused, sender.last_error)
             )
-        return [*services, *[await self._backend_status(backend) for backend in self._backends]]
+        return [*services, *[await self._backend_status(backend, list_dead_letters) for backend in self._backends]]
 
-    async def _backend_status(self, backend: BackendAddress) -> UpstreamStatus:
+    async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamStatus:
         endpoint, ledger_sender = self.endpoints.get(backend), self.ledger_sender
         if endpoint is not None and ledger_sender is not None:
             with suppress(StorageError):
                 # Unposted control entries count too: a revocation changes posted amounts.
                 remaining = max(ledger_sender.remaining(), await endpoint.undelivered())
-                refused, error = tuple(await endpoint.dead_letter_ids()), endpoint.last_error
+                refused = tuple(await endpoint.dead_letter_ids()) if list_dead_letters else ()
+                error = endpoint.last_error
                 return UpstreamStatus(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
         remaining = sum(branch.head.seq for branch in self._money_heads())
@@ -115,7 +134,7 @@ class UpstreamManager:
         for address, endpoint in self.endpoints.items():
             if warning := next((worker.warning for worker in endpoint.workers if worker.warning), ""):
                 yield Alert("backend", f"{address}: {warning}")
-            if count := sum(worker.dead_letter_count for worker in endpoint.workers):
+            if count := self.count_dead_letters(address):
                 events = "taps and sales" if address.wants_sales else "taps"
                 text = f"{address} does not accept {count:,} of the {events}; they are kept and retried"
                 yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")

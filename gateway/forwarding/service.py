@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import asdict
 from typing import Final
 
@@ -11,6 +12,7 @@ import trio
 from gateway.backends import notices
 from gateway.forwarding import sender
 from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
+from gateway.forwarding.metrics import UpstreamMetrics
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from mesh.shell.service.program import Program
 from mesh.shell.system.output import Json
@@ -110,6 +112,21 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     )
 
 
+@asynccontextmanager
+async def forward(
+    program: Program, addresses: Sequence[AnyAddress], *, problems_only: bool = False
+) -> AsyncIterator[UpstreamManager]:
+    """Forward for the duration of the block, reporting through the program's output and metrics."""
+    reporter = UpstreamReporter(program, len(addresses), problems_only=problems_only)
+    async with open_upstreams(program.device, addresses, reporter.report) as upstreams, trio.open_nursery() as nursery:
+        if program.monitor.is_enabled:
+            metrics = UpstreamMetrics(program.device, upstreams)
+            program.monitor.add_collector("upstreams", metrics.collect)
+            nursery.start_soon(metrics.track_ages)
+        yield upstreams
+        nursery.cancel_scope.cancel()
+
+
 def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None]:
     """Forward in the background of a reader, courier or replica until it exits.
 
@@ -119,6 +136,5 @@ def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None
 
 
 async def _forward(program: Program, addresses: Sequence[AnyAddress]) -> None:
-    reporter = UpstreamReporter(program, len(addresses), problems_only=True)
-    async with open_upstreams(program.device, addresses, reporter.report):
+    async with forward(program, addresses, problems_only=True):
         await trio.sleep_forever()

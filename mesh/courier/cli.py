@@ -6,6 +6,7 @@ The person who carries it then walks to the next zone and types `walk ZONE`.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -30,7 +31,7 @@ def courier() -> None:
 def run(options: ProgramOptions) -> None:
     """Run the courier in DIR until it is stopped. Commands on standard input: walk ZONE, status, quit."""
     with exit_on_error():
-        run_program(options, _command_loop, role=Role.COURIER, zone_bound=True)
+        run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER, zone_bound=True)
 
 
 @courier.command("poster")

@@ -15,11 +15,13 @@ import trio
 from mesh.commands.inspection import resolve_device_directory
 from mesh.commands.output import exit_on_error
 from mesh.dashboard.feed import ReportFeed
+from mesh.dashboard.metrics import monitor_feed
 from mesh.dashboard.server import TOKEN_FILE, DashboardEndpoint, DashboardServer, open_endpoint
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.night import read_night
-from mesh.shell.service.program import EndpointType
+from mesh.shell.service.program import EndpointType, metrics_option
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.web.qr import qr_text
@@ -40,8 +42,11 @@ NICENESS: Final = 10
     show_default=True,
     help="Address to serve on. Any other than loopback uses HTTPS with a self-signed certificate.",
 )
+@metrics_option
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines; the address includes the token.")
-def dashboard(place: Path | None, directory: Path | None, address: Endpoint, *, as_json: bool) -> None:
+def dashboard(
+    place: Path | None, directory: Path | None, address: Endpoint, metrics: Endpoint | None, *, as_json: bool
+) -> None:
     """Serve a live, read-only web page of the night: devices, money, double spends and problems.
 
     Run it beside a gateway or any other device. It needs no internet. The access token is kept in
@@ -57,14 +62,17 @@ def dashboard(place: Path | None, directory: Path | None, address: Endpoint, *, 
         read_device_certificates(path)  # Reject any other directory before writing a token into it.
         freeze_loaded_objects()
         os.nice(NICENESS)
-        trio.run(_serve, path, address, Output(as_json))
+        trio.run(_serve, path, address, metrics, Output(as_json))
 
 
-async def _serve(directory: Path, address: Endpoint, output: Output) -> None:
+async def _serve(directory: Path, address: Endpoint, metrics: Endpoint | None, output: Output) -> None:
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        endpoint = await open_endpoint(directory, address, lambda text: output.emit("network", text, text=text))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(DashboardServer(endpoint, ReportFeed(partial(read_night, directory))).run)
+        async with open_monitor(metrics, "dashboard", directory, output) as monitor, trio.open_nursery() as nursery:
+            endpoint = await open_endpoint(directory, address, lambda text: output.emit("network", text, text=text))
+            feed = ReportFeed(partial(read_night, directory))
+            nursery.start_soon(DashboardServer(endpoint, feed).run)
+            monitor_feed(monitor, feed)
+            monitor.has_started = True
             _announce(endpoint, directory / TOKEN_FILE, output)
             await anext(signals)
             nursery.cancel_scope.cancel()

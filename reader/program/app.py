@@ -31,6 +31,7 @@ from reader.program.closing import NightCloser, announce_closing, announce_openi
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
+from reader.program.metrics import collect_register
 from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
@@ -136,7 +137,7 @@ class _ReaderApp:
             sells=lambda: (*self._choices, *equipment.payment_choices()),
             now_us=runtime.monotonic_us,
             painted=self._on_painted,
-            obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
+            obstacle=self._obstacle,
             takes_wristbands=equipment.takes_wristbands,
             backlog=lambda: self._catch_up.backlog,
         )
@@ -158,6 +159,10 @@ class _ReaderApp:
         self._input = StaffInput(
             device, register, self._console, self.displays, commands, offered, fiscal, self._closer.close
         )
+
+    def _obstacle(self) -> str | None:
+        """Return why the register takes no new order, or None."""
+        return self._journal.storage.obstacle() or self._journal.quota.order_obstacle() or self._fiscal.obstacle()
 
     def _on_painted(self, tap_id: bytes, at_us: int) -> None:
         self.tap_loop.recorder.mark_painted(tap_id, at_us)
@@ -185,7 +190,9 @@ class _ReaderApp:
             self._program.output.use_stderr = True
 
     def start_background_tasks(self, nursery: trio.Nursery) -> None:
-        device = self._program.device
+        device, monitor = self._program.device, self._program.monitor
+        monitor.add_check(self._obstacle)
+        monitor.add_collector("register", partial(collect_register, self.tap_loop.recorder, self._fiscal))
         for task in (self._statement_times.run, *self._equipment.tasks):
             nursery.start_soon(task)
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)

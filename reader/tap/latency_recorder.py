@@ -7,17 +7,20 @@ actually painted the result.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
 from mesh.entries.latency_body import Measure, TapTimes
 from mesh.limits import LATENCY_TAPS_MAX
+from mesh.shell.monitoring.samples import Histogram
 from mesh.shell.system.tap_delays import TapDelays
 
 STORAGE_STAGES: Final = frozenset({Measure.INTENT, Measure.COMMIT})
 """Stages that write to disk. A tap that reached neither has no disk measurement."""
+TAP_BUCKETS_S: Final = (0.025, 0.05, 0.1, 0.15, 0.2, 0.3, 0.5, 1.0, 2.0)
+"""The histograms' bounds. The target for a tap is 200 ms."""
 
 
 @dataclass(slots=True)
@@ -32,12 +35,16 @@ class _TapTiming:
     """The measure that receives the total duration: `TOTAL`, `REFUSED` or `UNFINISHED`."""
     painted: bool = False
     """True once a page has reported its paint time."""
+    is_in_histogram: bool = False
+
+    @property
+    def total_us(self) -> int:
+        return self.marks[-1][1] - self.marks[0][1]
 
     def stages_us(self) -> dict[int, int]:
         return {stage: at - before for (_, before), (stage, at) in pairwise(self.marks) if stage is not None}
 
     def times(self) -> TapTimes:
-        total_us = self.marks[-1][1] - self.marks[0][1]
         durations = self.stages_us()
         if durations.keys() & STORAGE_STAGES:
             durations[Measure.DISK] = self.stalls.disk_us
@@ -45,9 +52,9 @@ class _TapTiming:
         durations[Measure.LOOP] = self.stalls.loop_us
         durations[Measure.COLLECTOR] = self.collected_us
         durations[Measure.VIEWS] = self.stalls.views_us
-        durations[self.ended] = total_us
+        durations[self.ended] = self.total_us
         if self.ended is Measure.TOTAL:
-            durations[Measure.OWN] = total_us - self.radio_us - self.stalls.disk_us
+            durations[Measure.OWN] = self.total_us - self.radio_us - self.stalls.disk_us
         return TapTimes(self.tap_id, {measure: max(0, us) for measure, us in durations.items()})
 
 
@@ -59,6 +66,9 @@ class LatencyRecorder:
         self._now_us, self._collected_us = now_us, collected_us
         self._current: _TapTiming | None = None
         self._taps: deque[_TapTiming] = deque(maxlen=LATENCY_TAPS_MAX)
+        self._histograms = {
+            ended: Histogram(TAP_BUCKETS_S) for ended in (Measure.TOTAL, Measure.REFUSED, Measure.UNFINISHED)
+        }
 
     def begin(self, began_us: int) -> TapDelays:
         """Start timing a wristband that answered the poll at `began_us`. Return the accumulator for its waits."""
@@ -120,8 +130,20 @@ class LatencyRecorder:
     def pending_count(self) -> int:
         return len(self._taps)
 
+    def histograms(self) -> Mapping[Measure, Histogram]:
+        """Return the total durations of all taps since the start, in seconds, by how they ended."""
+        self._update_histograms(tap for tap in self._taps if tap is not self._current)
+        return self._histograms
+
+    def _update_histograms(self, taps: Iterable[_TapTiming]) -> None:
+        for tap in taps:
+            if not tap.is_in_histogram:
+                tap.is_in_histogram = True
+                self._histograms[tap.ended].observe(max(0, tap.total_us) / 1e6)
+
     def take(self) -> list[TapTimes]:
         """Remove and return the buffered timings: the newest `LATENCY_TAPS_MAX` at most."""
+        self._update_histograms(self._taps)
         taps = [tap.times() for tap in self._taps]
         self._taps.clear()
         return taps

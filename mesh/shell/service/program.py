@@ -23,9 +23,8 @@ import signal
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from functools import partial, wraps
-from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,10 +38,13 @@ from mesh.limits import ZONE_CHARS_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.notices import DeviceNotice
 from mesh.shell.devices.rules_version import announce_upgrade
+from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.heartbeats import HeartbeatWriter
+from mesh.shell.service.metrics import monitor_device
 from mesh.shell.service.night_end import NIGHT_END_SUFFIX, end_night_from_file
 from mesh.shell.service.notice_text import emit_notice, roles, roles_text
 from mesh.shell.service.spool import serve_spool
@@ -52,6 +54,7 @@ from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Json, Output
+from mesh.shell.system.services import load_service
 from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
 
@@ -94,6 +97,9 @@ class ProgramOptions:
     network: bool = True
     """False disables listening, discovery and dialling."""
     heartbeats: bool = True
+    metrics: Endpoint | None = None
+    program: str = "node"
+    """The program's name in its metrics. It is not an option: the command replaces it."""
 
     def settings(self, *, zone_bound: bool) -> NetworkSettings:
         """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""
@@ -118,6 +124,14 @@ class EndpointType(click.ParamType[Endpoint]):
                 f"invalid address {value!r}: expected a form such as 192.0.2.7:7400 or [2001:db8::7]:7400", param, ctx
             )
         return Endpoint(host, int(port))
+
+
+metrics_option: Final = click.option(
+    "--metrics",
+    type=EndpointType(),
+    envvar="TAPMESH_METRICS",
+    help="Serve /healthz, /readyz and Prometheus /metrics at this address, over plain HTTP [default: off].",
+)
 
 
 def device_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -151,13 +165,15 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             default=True,
             help="Log periodic signs of life, so that 'tapmesh night' can tell idle from dead [default: yes].",
         ),
+        metrics_option,
         click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),
         click.option("--until-eof", is_flag=True, help="Exit when standard input closes; for use as a subprocess."),
     )
 
     @wraps(command)  # Also preserves the command's own click options.
     def collect(**values: Any) -> object:
-        options = ProgramOptions(**{field.name: values.pop(field.name) for field in fields(ProgramOptions)})
+        names = values.keys() & {option.name for option in fields(ProgramOptions)}
+        options = ProgramOptions(**{name: values.pop(name) for name in names})
         return command(options=options, **values)
 
     for decorator in reversed(decorators):
@@ -175,6 +191,7 @@ class Program:
     options: ProgramOptions
     typed: trio.MemoryReceiveChannel[str]
     """Non-empty lines from standard input. The channel closes on a signal, or at EOF with --until-eof."""
+    monitor: Monitor = field(default_factory=Monitor)
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         self.output.emit(event, text, **fields)
@@ -230,13 +247,21 @@ def run_program(
     if not one_shot:
         queue_standard_output(as_json=options.as_json)
     output = output or Output(options.as_json)
-    trio.run(partial(_run, options, body, output, role=role, zone_bound=zone_bound, ready=emit_ready, prepare=prepare))
+
+    async def main() -> None:
+        async with open_monitor(options.metrics, options.program, options.directory, output) as monitor:
+            await _run(
+                options, body, output, monitor, role=role, zone_bound=zone_bound, ready=emit_ready, prepare=prepare
+            )
+
+    trio.run(main)
 
 
 async def _run(
     options: ProgramOptions,
     body: ProgramBody,
     output: Output,
+    monitor: Monitor,
     *,
     role: Role | None,
     zone_bound: bool,
@@ -272,24 +297,19 @@ async def _run(
             if options.network:
                 await nursery.start(network.run)
             await nursery.start(_run_status_server, device, output)
-            program = Program(device, network, output, options, typed)
+            program = Program(device, network, output, options, typed, monitor)
+            monitor_device(monitor, device, has_network=options.network)
             if options.phones is not None:
-                nursery.start_soon(_load_service("phones"), program, options.phones)
+                nursery.start_soon(load_service("phones"), program, options.phones)
             if options.upstreams:
-                nursery.start_soon(_load_service("upstreams"), program, options.upstreams)
+                nursery.start_soon(load_service("upstreams"), program, options.upstreams)
             if options.heartbeats:
                 nursery.start_soon(HeartbeatWriter(device).run)
+            monitor.has_started = True
             if ready:
                 program.emit_ready()
             await body(program)
             nursery.cancel_scope.cancel()
-
-
-def _load_service(name: str) -> Callable[..., Awaitable[None]]:
-    """Load an optional background service by entry point, since this layer must not import its package."""
-    (found,) = entry_points(group="tapmesh.services", name=name)
-    loaded: Callable[..., Awaitable[None]] = found.load()
-    return loaded
 
 
 async def _serve_requests(device: Device, output: Output) -> None:

@@ -78,6 +78,7 @@ SETTING_SPECS: Final = (
     SettingSpec("interface", "interface", SettingType.TEXT, "use only the network interface with this IPv4 address"),
     SettingSpec("heartbeats", "heartbeats", SettingType.YES_NO, "log periodic signs of life for 'tapmesh night'"),
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
+    SettingSpec("metrics", "metrics", SettingType.ADDRESS, "address on which to serve health checks and metrics"),
     SettingSpec("device", "device_path", SettingType.TEXT, "NFC device path, in nfcpy format"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
     SettingSpec("tablets", "tablets", SettingType.ADDRESS, "address on which to serve the register to tablets"),

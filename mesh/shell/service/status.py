@@ -31,7 +31,7 @@ from mesh.shell.service.catch_up import backlog_alert, backlog_fields
 from mesh.shell.service.notice_text import author_name, roles
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import StoredState, open_stored_state
-from mesh.shell.system.alerts import alerts_json
+from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
 from mesh.version import VERSION
@@ -68,9 +68,7 @@ class StatusReporter:
         await device.precedence.yield_to_tap()
         open_bars = _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms())
         now_s, fiscal = trio.current_time(), device.fiscal()
-        backlog, alerts = device.node.backlog(now_s), [*device.alerts.current(), *output_alerts()]
-        if backlog is not None:
-            alerts.append(backlog_alert(backlog, sells=bool(device.certificate.roles & SELLING)))
+        backlog, alerts = device.node.backlog(now_s), current_alerts(device)
         return {
             **_header(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
             "zone": device.node.zone,
@@ -139,6 +137,7 @@ class StatusReporter:
         if cached is None or cached.safe_seq != safe_seq:
             cached = self._cache[log.log_id] = _CachedTotals(safe_seq, safe_seq, MoneyAtRisk())
         while cached.last_seq < log.head_seq:
+            await self._device.precedence.yield_to_tap()
             last = min(log.head_seq, cached.last_seq + _READ_ENTRIES)
             segment = Segment(OWN_BRANCH, cached.last_seq + 1, last)
             read = partial(_sum_segment, log_id=log.log_id, segment=segment)
@@ -167,6 +166,14 @@ class StatusReporter:
 
     def _now_ms(self) -> int:
         return self._device.surroundings.unix_ms()
+
+
+def current_alerts(device: Device) -> list[Alert]:
+    """Return the warnings of a running device."""
+    alerts = [*device.alerts.current(), *output_alerts()]
+    if (backlog := device.node.backlog(trio.current_time())) is not None:
+        alerts.append(backlog_alert(backlog, sells=bool(device.certificate.roles & SELLING)))
+    return alerts
 
 
 def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:

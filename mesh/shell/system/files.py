@@ -12,7 +12,7 @@ import os
 import secrets
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -71,6 +71,14 @@ def _link_into_place(partial: Path, path: Path) -> None:
             raise
         # FAT, common on USB sticks, has no hard links. Reserve the name, then replace the placeholder.
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
+        partial.replace(path)
+
+
+def replace_advisory_file(path: Path, data: bytes) -> None:
+    """Replace a file whose loss is harmless: atomically, without a sync, and ignoring a full or failing disk."""
+    partial = path.with_name(f".{path.name}.partial")
+    with suppress(OSError):
+        partial.write_bytes(data)
         partial.replace(path)
 
 

@@ -1,0 +1,142 @@
+# docs/operating/monitoring.md says what to do about each alert. alerts.test.yml has the tests.
+groups:
+  - name: tapmesh-programs
+    rules:
+      - alert: TapmeshTargetDown
+        expr: up{job="tapmesh"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond"
+      - alert: TapmeshNotReady
+        # A settlement standby is never ready, and has its own alerts.
+        expr: tapmesh_ready == 0 unless on (job, instance) tapmesh_settlement_active == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot do its job; its /readyz gives the reason"
+      - alert: TapmeshMetricsStale
+        expr: tapmesh_collector_success == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot collect its {{ $labels.collector }} metrics"
+
+  - name: tapmesh-forwarding
+    rules:
+      - alert: TapmeshBacklog
+        # A failover takes less than 30 s. Raise the threshold for an uplink that is expected to be intermittent.
+        expr: tapmesh_backlog_age_seconds > 30
+        labels: {severity: warning}
+        annotations:
+          summary: "Entries on {{ $labels.instance }} are waiting for {{ $labels.upstream }}"
+      - alert: TapmeshDeadLetters
+        expr: tapmesh_dead_letters > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.upstream }} rejects {{ $value }} taps or sales of {{ $labels.instance }}"
+      - alert: TapmeshRefusedLogs
+        expr: tapmesh_refused_logs > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.upstream }} refuses {{ $value }} logs of {{ $labels.instance }}"
+
+  - name: tapmesh-mesh
+    rules:
+      # Every device learns of the same double spends, so the alert is per venue.
+      - record: venue_id:tapmesh_double_spends:max
+        expr: max by (venue_id) (tapmesh_double_spends * on (job, instance) group_left (venue_id) tapmesh_info)
+      - alert: TapmeshDoubleSpend
+        # A restart, or a device that is down, lowers the count for a while. Only a new maximum is news.
+        expr: |
+          max_over_time(venue_id:tapmesh_double_spends:max[30m]) > (
+            max_over_time(venue_id:tapmesh_double_spends:max[6h] offset 30m)
+              or min_over_time(venue_id:tapmesh_double_spends:max[30m])
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "A wristband was cloned at venue {{ $labels.venue_id }}"
+      - alert: TapmeshSlowTaps
+        # More than 5% of the taps take over 200 ms, and at least three do.
+        expr: |
+          sum without (result) (increase(tapmesh_tap_duration_seconds_count{result!="unfinished"}[10m]))
+            - sum without (result, le) (increase(tapmesh_tap_duration_seconds_bucket{result!="unfinished", le="0.2"}[10m]))
+          > clamp_min(0.05 * sum without (result) (increase(tapmesh_tap_duration_seconds_count{result!="unfinished"}[10m])), 2.5)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Taps on {{ $labels.instance }} take longer than 200 ms"
+      - alert: TapmeshNoPeers
+        # A courier is alone between zones, and a reader with a working uplink needs no peer.
+        expr: |
+          tapmesh_peers == 0
+            unless on (job, instance) tapmesh_info{program="courier"}
+            unless on (job, instance) (tapmesh_info{program="reader"} and on (job, instance) tapmesh_upstream_up{kind="settlement"} == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is linked to no other device"
+      - alert: TapmeshReplicationLag
+        expr: tapmesh_replication_lag_entries{direction="inbound"} > 2000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is far behind its peers"
+      - alert: TapmeshUnreplicatedSales
+        # A stall has no network, and so no tapmesh_peers.
+        expr: tapmesh_unreplicated_age_seconds > 900 and on (job, instance) tapmesh_peers
+        labels: {severity: warning}
+        annotations:
+          summary: "Sales exist only on {{ $labels.instance }}"
+
+  - name: tapmesh-settlement
+    rules:
+      # One series for each settlement process that is still a target, even if it no longer responds.
+      - record: instance:tapmesh_settlement:known
+        expr: |
+          group by (job, instance, venue_id) (
+            tapmesh_info{program="settlement"} or (instance:tapmesh_settlement:known and on (job, instance) up == 0)
+          )
+      - alert: TapmeshNoActiveSettlement
+        expr: |
+          group by (venue_id) (instance:tapmesh_settlement:known)
+            unless group by (venue_id) (tapmesh_info and on (job, instance) tapmesh_settlement_active == 1)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "No settlement service is active for venue {{ $labels.venue_id }}"
+      - alert: TapmeshNoStandby
+        expr: |
+          group by (venue_id) (tapmesh_info and on (job, instance) tapmesh_settlement_active{store="postgresql"} == 1)
+            unless group by (venue_id) (tapmesh_info and on (job, instance) tapmesh_settlement_active == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The settlement service of venue {{ $labels.venue_id }} has no standby"
+      - alert: TapmeshGatewaySilent
+        # The alert ends after an hour, because gateways are switched off between events.
+        expr: tapmesh_settlement_contact_age_seconds > 300 < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.device }} has stopped contacting the settlement service"
+
+  - name: tapmesh-fiscal
+    rules:
+      - alert: TapmeshFiscalBacklog
+        expr: tapmesh_fiscal_waiting_age_seconds > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sales of {{ $labels.register }} are waiting for the fiscal API"
+      - alert: TapmeshFiscalRejections
+        expr: tapmesh_fiscal_rejected_sales > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The fiscal API rejected {{ $value }} sales of {{ $labels.register }}"
+      - alert: TapmeshFiscalDeadline
+        expr: tapmesh_undeclared_sale_age_seconds > 20 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} stops taking orders within four hours"
