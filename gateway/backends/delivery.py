@@ -73,6 +73,10 @@ class BackendResponse:
     """The backend's cursor, with `ACCEPTED` and `ROLLED_BACK`, if it keeps one."""
     is_html: bool = False
     """True if a success response is a web page, which may not come from the receiver at all."""
+    is_backfill: bool = False
+    """With `ROLLED_BACK`: nothing is lost, but the backend needs every event again to fill in the venue's id."""
+    warning: str = ""
+    """With `ACCEPTED`: a problem that does not stop delivery. Every response repeats it until it is fixed."""
 
     @property
     def may_be_bad_record(self) -> bool:

@@ -1,4 +1,4 @@
-"""The tap events that backends receive. docs/BACKENDS.md defines the fields. No I/O.
+"""The tap events that backends receive. docs/openapi/webhooks.yaml defines the fields. No I/O.
 
 `amount` is the tap's contribution to `account`, positive for sales made and cash received. The other side of the
 posting, `against`, is the wristband or suspense. Summing an account over all taps gives the ledger's total.
@@ -66,6 +66,7 @@ class BackendEvent:
     about: str | None
     reason: str | None
     entry: bytes
+    venue_id: str
 
     @property
     def key(self) -> str:
@@ -78,6 +79,7 @@ class BackendEvent:
             "id": f"{self.tap}.{self.revision}",
             "tap": self.tap,
             "revision": self.revision,
+            "venue_id": self.venue_id,
             "type": self.type,
             "account": self.account,
             "against": self.against,
@@ -94,7 +96,7 @@ class BackendEvent:
         return {name: value for name, value in fields.items() if value is not None}
 
 
-def build_event(posted: PostedAmount, data: bytes, log: LedgerLog) -> BackendEvent:
+def build_event(posted: PostedAmount, data: bytes, log: LedgerLog, venue_id: bytes) -> BackendEvent:
     """Build the event for a posted amount. `data` is its signed entry in `log`."""
     entry = decode_entry(data)
     about = None
@@ -115,6 +117,7 @@ def build_event(posted: PostedAmount, data: bytes, log: LedgerLog) -> BackendEve
         about=about,
         reason=_REASONS[posted.reason],
         entry=data,
+        venue_id=venue_id.hex(),
     )
 
 

@@ -56,7 +56,7 @@ class LocalLedger(SqliteLedger):
     @cached_property
     def sales(self) -> SaleOutbox:
         """The outbox of sales. Its tables are created when a backend first asks for sales."""
-        return SaleOutbox(self._db, self._rows, self._logs)
+        return SaleOutbox(self._db, self._rows, self._logs, self.root.venue_id)
 
     def outbox_of(self, address: str) -> BackendOutbox | SaleOutbox:
         """Return the outbox in which a backend has this key."""
@@ -95,7 +95,7 @@ class LocalLedger(SqliteLedger):
         events = [
             change.event
             if isinstance(change, SaleChange)
-            else build_event(change.posted, change.entry, logs[change.posted.log])
+            else build_event(change.posted, change.entry, logs[change.posted.log], self.root.venue_id)
             for change in changes
         ]
         return OutboxPage(since, changes, events, config)

@@ -58,6 +58,13 @@ class BackendRolledBack:
 
 
 @dataclass(frozen=True, slots=True)
+class BackendBackfilling:
+    """Acknowledged events are queued again, because their rows can now store the venue's id."""
+
+    remaining: int
+
+
+@dataclass(frozen=True, slots=True)
 class BackendWarning:
     """Delivery continues, but the operator should check something."""
 
@@ -72,5 +79,6 @@ BackendNotice = (
     | BackendUnavailable
     | BackendRecovered
     | BackendRolledBack
+    | BackendBackfilling
     | BackendWarning
 )

@@ -22,6 +22,7 @@ import trio
 from gateway.backends.delivery import BackendResponse, DeliveryStatus
 from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
 from gateway.backends.postgres_tables import TAPS, EventTable
+from gateway.backends.postgres_venue_column import VenueColumn
 from gateway.backends.sale_event import AnyEvent
 from gateway.upstreams.postgres import PostgresAddress
 from mesh.redaction import redact
@@ -101,6 +102,7 @@ class PostgresBackend:
     def __init__(self, address: PostgresAddress, table: EventTable = TAPS) -> None:
         self._address = address
         self._table = table
+        self._venue_column = VenueColumn(table)
         self._session = _Session()
         self._threads = trio.CapacityLimiter(_THREADS_MAX)
         self._lock_id = secrets.randbits(63)
@@ -170,6 +172,7 @@ class PostgresBackend:
         self, session: _Session, events: Sequence[AnyEvent], currency: str, checkpoint: str
     ) -> BackendResponse:
         connection, table = self._connect(session), self._table
+        self._venue_column.migrate(connection)
         with connection.transaction():
             begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id, table.name))
             ((*_, has_lock, lacks_table, may_add_cursor),) = begun
@@ -185,11 +188,17 @@ class PostgresBackend:
             cursor = RemoteCursor(connection, table, checkpoint)
             if (found := cursor.read()) != checkpoint:
                 return BackendResponse(DeliveryStatus.ROLLED_BACK, checkpoint=found)
+            warning = self._venue_column.problem(connection)
+            has_venue = not warning
+            if has_venue and cursor.lacks_venue:
+                return BackendResponse(DeliveryStatus.ROLLED_BACK, is_backfill=True)
             if events:
                 session.has_sent_rows = True
-                connection.execute(*table.upsert(events, currency))
-                checkpoint = cursor.advance(events[-1].key)
-        return BackendResponse(DeliveryStatus.ACCEPTED, checkpoint=checkpoint)
+                connection.execute(*table.upsert(events, currency, has_venue=has_venue))
+                if has_venue:
+                    connection.execute(*table.backfill(events))
+                checkpoint = cursor.advance(events[-1].key, has_venue=has_venue)
+        return BackendResponse(DeliveryStatus.ACCEPTED, checkpoint=checkpoint, warning=warning)
 
     def _misconfigured(self, problem: str) -> BackendResponse:
         return BackendResponse(DeliveryStatus.MISCONFIGURED, f"{self._address} {problem}")

@@ -52,6 +52,8 @@ class _Checkpoint:
     """The row's key, also in the table of sales."""
     revision: int
     received: str
+    has_venue: bool = False
+    """True if this batch and all earlier ones were written with `venue_id`."""
 
 
 def _decode(checkpoint: str) -> _Checkpoint | None:
@@ -84,10 +86,16 @@ class RemoteCursor:
             found = self._expected if self._expected in stored else stored[0]
         return found if self._is_intact(_decode(found)) else ""
 
-    def advance(self, key: str) -> str:
+    @property
+    def lacks_venue(self) -> bool:
+        """True if some acknowledged rows were written without `venue_id`."""
+        return self._last is not None and not self._last.has_venue
+
+    def advance(self, key: str, *, has_venue: bool) -> str:
         """Store and return the checkpoint of the batch just written, with `key` as its sample row."""
         sender = secrets.token_hex(16) if self._last is None else self._last.sender
-        state = _Checkpoint(sender, secrets.token_hex(8), self._table_file, self._server_start, key, *self._row(key))
+        batch = secrets.token_hex(8)
+        state = _Checkpoint(sender, batch, self._table_file, self._server_start, key, *self._row(key), has_venue)
         checkpoint = json.dumps(asdict(state))
         if self._has_table:
             self._connection.execute(_WRITE, (sender, checkpoint, self._expected))

@@ -1,4 +1,4 @@
-"""The sale events that backends can opt in to. docs/BACKENDS.md defines the fields. No I/O.
+"""The sale events that backends can opt in to. docs/openapi/webhooks.yaml defines the fields. No I/O.
 
 An event presents the postings of one SALE entry (`mesh.views.sales.postings`), with sales as positive amounts. It omits
 the signed entry and the payment references, because they contain voucher numbers and card terminal responses.
@@ -73,6 +73,7 @@ class SaleEvent:
 
     sale: str
     revision: int
+    venue_id: str
     bar: str
     register: str
     receipt: int
@@ -117,7 +118,7 @@ def sale_revision(evidence: Evidence, entry_id: bytes, context: SaleContext) -> 
 
 
 def build_sale_event(
-    entry: Entry, log: LedgerLog, revision: int, context: SaleContext, product_names: Mapping[int, str]
+    entry: Entry, log: LedgerLog, revision: int, context: SaleContext, product_names: Mapping[int, str], venue_id: bytes
 ) -> SaleEvent:
     """Build the event for a valid SALE entry of `log`. `product_names` come from the sale's own price list."""
     sale, serial = decode_sale(entry.body), log.certificate.serial
@@ -128,6 +129,7 @@ def build_sale_event(
     return SaleEvent(
         sale=sale_id(serial, sale.nonce).hex(),
         revision=revision,
+        venue_id=venue_id.hex(),
         bar=log.certificate.name,
         register=str(serial),
         receipt=sale.number,

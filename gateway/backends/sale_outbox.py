@@ -76,10 +76,11 @@ class SaleChange:
 class SaleOutbox(Outbox[SaleChange]):
     """The outbox of sales. It lags behind the ledger until :meth:`update` returns False."""
 
-    def __init__(self, db: apsw.Connection, rows: LedgerRows, logs: LedgerLogs) -> None:
+    def __init__(self, db: apsw.Connection, rows: LedgerRows, logs: LedgerLogs, venue_id: bytes) -> None:
         super().__init__(db, "sale", _TABLES + CONTEXT_TABLES)
         self._rows = rows
         self._logs = logs
+        self._venue_id = venue_id
         self._index = SaleContextIndex(db, rows, logs)
         self._next_seq = {(log, branch): seq for log, branch, seq in select(db, "SELECT * FROM sale_scan")}
         self._to_scan: deque[tuple[LedgerLog, BranchHead]] = deque()
@@ -90,7 +91,7 @@ class SaleOutbox(Outbox[SaleChange]):
             entry, context = decode_entry(data), SaleContext.decode(encoded)
             # A price list that arrived after this revision must not change its content.
             names = self._index.product_names(decode_sale(entry.body).order.catalogue) if context.has_catalogue else {}
-            event = build_sale_event(entry, self._logs.by_id[entry.log_id], revision, context, names)
+            event = build_sale_event(entry, self._logs.by_id[entry.log_id], revision, context, names, self._venue_id)
             changes.append(SaleChange(number, name, event))
             rows += len(event.lines) + len(event.discounts) + len(event.payments)
             if rows >= PAGE_ROWS_MAX:

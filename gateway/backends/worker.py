@@ -26,6 +26,7 @@ from gateway.backends.delivery import (
 from gateway.backends.ledger_updater import LedgerUpdater
 from gateway.backends.local_ledger import OutboxPage
 from gateway.backends.notices import (
+    BackendBackfilling,
     BackendNotice,
     BackendRecovered,
     BackendRolledBack,
@@ -96,7 +97,7 @@ class DeliveryWorker:
         self._endpoint = endpoint or SharedEndpoint((key,), trio.Lock())
         self.last_error = _NOT_CONTACTED
         """Empty while the backend is reachable."""
-        self.warning = ""
+        self._html_warning = self._backend_warning = ""
         self.dead_letter_count = 0
         self.delivered_count = 0
         """Events delivered since the start, including repeats."""
@@ -112,6 +113,11 @@ class DeliveryWorker:
     def reached(self) -> bool:
         """True if the backend was working when it was last contacted."""
         return not self.last_error
+
+    @property
+    def warning(self) -> str:
+        """A problem that does not stop delivery, or ""."""
+        return self._html_warning or self._backend_warning
 
     async def run(self) -> None:
         """Deliver until cancelled."""
@@ -243,10 +249,14 @@ class DeliveryWorker:
         if response.kind is DeliveryStatus.ROLLED_BACK:
             self._unacknowledged = self._control = None
             await self._use_outbox(lambda outbox: outbox.roll_back(self._key, response.checkpoint))
-            self._notify(BackendRolledBack(await self.undelivered()))
+            notice = BackendBackfilling if response.is_backfill else BackendRolledBack
+            self._notify(notice(await self.undelivered()))
         elif response.kind is DeliveryStatus.ACCEPTED:
             if response.is_html:
                 self._warn_of_html()
+            if response.warning not in {"", self._backend_warning}:
+                self._notify(BackendWarning(response.warning))
+            self._backend_warning = response.warning
             if page.events:
                 await self._updater.use(lambda ledger: ledger.mark_delivered(self._key, page, response.checkpoint))
             self.last_error, self._probe_due = "", trio.current_time() + self._backend.probe_s
@@ -268,13 +278,13 @@ class DeliveryWorker:
         self._notify(notice(len(page.events), await self.undelivered()))
 
     def _warn_of_html(self) -> None:
-        if not self.warning:
-            self.warning = (
+        if not self._html_warning:
+            self._html_warning = (
                 "the backend responded with a web page (text/html) and a success status, which counts as delivery. "
                 "If that was a maintenance or login page, events are missing there: fix it, then run "
                 f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M}'"
             )
-            self._notify(BackendWarning(self.warning))
+            self._notify(BackendWarning(self._html_warning))
 
     def _report_error(self, error: str) -> None:
         """Report a failure once, not at every attempt."""

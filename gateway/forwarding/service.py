@@ -62,6 +62,9 @@ class UpstreamReporter:
             case notices.BackendRolledBack(remaining):
                 text = f"the database may have lost rows that it acknowledged; resending, {remaining} to go"
                 self._emit(address, "rolled_back", text, remaining=remaining)
+            case notices.BackendBackfilling(remaining):
+                text = f"resending once, to add the venue's id to earlier rows; {remaining} to go"
+                self._emit(address, "backfilling", text, remaining=remaining)
             case notices.BackendWarning(text):
                 self._emit(address, "warning", f"WARNING: {text}", text=text)
             case notices.TapsDelivered(taps, remaining):

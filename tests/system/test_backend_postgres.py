@@ -38,7 +38,9 @@ def server(require_program: Callable[[str], str]) -> Iterator[Server]:
 def tap(name: str, amount: int, revision: int = 1) -> BackendEvent:
     """Return a minimal sale event."""
     now = datetime(2031, 7, 3, tzinfo=UTC)
-    return BackendEvent(name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry")
+    return BackendEvent(
+        name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry", "ab"
+    )
 
 
 async def tell(table: PostgresBackend, *events: BackendEvent) -> BackendResponse:

@@ -34,7 +34,7 @@ def shared_server(require_program):
 
 @pytest.fixture
 def server(shared_server):
-    """The table of release 68aeeda. The role `taps` can write to it, and cannot create a cursor table."""
+    """A server with the table of taps. The role `taps` can write to it, and cannot create a cursor table."""
     grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
     shared_server.execute("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", TAPS.definition, grant)
     return shared_server
@@ -67,8 +67,8 @@ class Gateway:
 
 
 @asynccontextmanager
-async def gateway(path, address):
-    venue, table = Venue("Recovery"), backend.PostgresBackend(PostgresAddress(address))
+async def gateway(path, address, name="Recovery"):
+    venue, table = Venue(name), backend.PostgresBackend(PostgresAddress(address))
     table.probe_s = 0
     async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as updater:
         await updater.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])

@@ -59,6 +59,7 @@ def test_event_has_the_lines_by_payment_method_and_links_to_its_tap(evening):
         "id": f"{sale['sale']}.{sale['revision']}",
         "sale": sale["sale"],
         "revision": sale["revision"],
+        "venue_id": evening.root.venue_id.hex(),
         "bar": "Bar A",
         "register": str(bar.device.certificate.serial),
         "receipt": 7,
