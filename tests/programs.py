@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -32,6 +33,15 @@ PORTS: Final = range(20_000, 32_000)
 PORT_SHARES: Final = 16
 WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 Line: TypeAlias = dict[str, Any]
+
+
+def parse_event(text: str) -> Line:
+    """Parse a JSON line. Its time and level are checked and removed, so that tests can compare whole events."""
+    line: Line = json.loads(text)
+    if "level" in line:
+        assert line.pop("level") in {"info", "warning", "error"}
+        assert datetime.fromisoformat(line.pop("time")).tzinfo is UTC
+    return line
 
 
 class Forked:
@@ -143,7 +153,7 @@ class Program:
                 raise
             if not text:
                 raise AssertionError(f"ended before {events}: {self.seen} {self.stderr.read()}")
-            line: Line = json.loads(text)
+            line = parse_event(text)
             self.seen.append(line)
             if line["event"] in events:
                 return line

@@ -19,6 +19,7 @@ from typing import Final, NoReturn
 import click
 
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
+from mesh.shell.system.output import report_fatal_error
 
 LINE_CHARS: Final = 100
 EXIT_LOCAL: Final = 2
@@ -67,7 +68,7 @@ def echo_lines(lines: Iterable[str]) -> None:
 def _print_and_exit(error: TapmeshError) -> NoReturn:
     width = LINE_CHARS if sys.stderr.isatty() else sys.maxsize  # Do not wrap in logs and pipes: it breaks grep.
     paragraph = textwrap.fill(str(error), width, break_long_words=False, break_on_hyphens=False)
-    click.echo(f"Error: {paragraph}", err=True)
+    report_fatal_error(str(error), exit_code(error), printed=f"Error: {paragraph}")
     raise click.exceptions.Exit(exit_code(error)) from error
 
 

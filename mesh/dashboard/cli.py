@@ -24,6 +24,7 @@ from mesh.shell.service.night import read_night
 from mesh.shell.service.program import EndpointType, metrics_option
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
+from mesh.shell.system.standard_output import queue_standard_output
 from mesh.web.qr import qr_text
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:7490"
@@ -60,6 +61,7 @@ def dashboard(
     with exit_on_error():
         path = resolve_device_directory(place, directory)
         read_device_certificates(path)  # Reject any other directory before writing a token into it.
+        queue_standard_output(as_json=as_json)
         freeze_loaded_objects()
         os.nice(NICENESS)
         trio.run(_serve, path, address, metrics, Output(as_json))

@@ -29,6 +29,7 @@ from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTE
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
 from mesh.shell.system.files import read_file, sync_directory
+from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
 from reader.register.commands import RegisterReply
@@ -224,7 +225,8 @@ class FiscalDeadline:
 
 
 def _reply(light: Light, title: str, text: str) -> RegisterReply:
-    return RegisterReply("fiscal", text, Panel(light, title, staff=text), WARNING_S, {"text": text})
+    fields = {"text": text, "level": Level.INFO if light is Light.PLAIN else Level.WARNING}
+    return RegisterReply("fiscal", text, Panel(light, title, staff=text), WARNING_S, fields)
 
 
 def _write_atomically(path: Path, data: bytes) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from tests.chromium import Chromium
+from tests.programs import parse_event
 
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
 DEMO_S_MAX = 240
@@ -86,7 +87,7 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
         subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True) as demo,
     ):
         try:
-            events = map(json.loads, demo.stdout)
+            events = map(parse_event, demo.stdout)
             dashboard = next(events)
             page = browser.open(dashboard["address"])
             page.call("Page.bringToFront")

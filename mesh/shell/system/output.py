@@ -10,6 +10,9 @@ from typing import TypeAlias
 
 import click
 
+from mesh.shell.system.log_format import PROCESS_LOG, LogFormat, timestamp
+from mesh.shell.system.log_levels import Level, event_level, is_log_line
+
 Json: TypeAlias = "str | int | float | bool | None | Sequence[Json] | Mapping[str, Json]"
 
 
@@ -26,9 +29,8 @@ class Output:
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         """Print `event` and `fields` in JSON mode; otherwise print `text`, unless it is None."""
-        line = text if self.shows_text(event, fields) else None
-        if self.as_json:
-            line = json.dumps({"event": event, **fields}, ensure_ascii=False)
+        shown = text if self.shows_text(event, fields) else None
+        line = format_event(event, shown, fields, as_json=self.as_json, on_stderr=self.use_stderr)
         if line is None or self._pipe_closed or (self.use_stderr and sys.stderr.isatty()):
             return
         try:
@@ -38,6 +40,25 @@ class Output:
             self._pipe_closed = True
 
 
+def format_event(
+    event: str, text: str | None, fields: Mapping[str, Json], *, as_json: bool, on_stderr: bool = False
+) -> str | None:
+    """Return an event as a standard stream gets it, with its time and level; None if there is nothing to print."""
+    level, log_format = event_level(event, fields), PROCESS_LOG.stderr if on_stderr else PROCESS_LOG.stdout
+    if as_json:
+        line = json.dumps({"event": event, **fields, "time": timestamp(), "level": level}, ensure_ascii=False)
+        return log_format.apply(line, level, is_log_line=False)
+    return None if text is None else log_format.apply(text, level, is_log_line=is_log_line(event, text))
+
+
+def report_fatal_error(message: str, exit_code: int, *, printed: str) -> None:
+    """Write `printed` to standard error. A long-running program also ends its log with a `fatal` event."""
+    is_timed = PROCESS_LOG.stdout is LogFormat.TIMESTAMPS  # On a terminal or in the journal, once is enough.
+    text = f"exiting with status {exit_code}: {message}" if is_timed else None
+    Output(PROCESS_LOG.as_json).emit("fatal", text, text=message, exit_code=exit_code)
+    click.echo(PROCESS_LOG.stderr.apply(printed, Level.ERROR, is_log_line=False), err=True)
+
+
 def log_to_stderr(text: str) -> None:
-    """Print to standard error, unless it is a terminal, which may be showing a reader's full-screen view."""
+    """Print a warning to standard error, unless it is a terminal, which may be showing a reader's full-screen view."""
     Output(as_json=False, use_stderr=True).emit("note", text)

@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import atexit
 import io
-import json
 import os
 import sys
+import traceback
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from types import TracebackType
 from typing import Any, Final, TextIO
 
 from mesh.shell.system.alerts import Alert
+from mesh.shell.system.log_format import choose_log_formats
+from mesh.shell.system.output import format_event, report_fatal_error
 from mesh.shell.system.output_queue import OutputQueue
 
 OUTPUT_STALL_S: Final = 3.0
@@ -49,7 +52,7 @@ class _QueuedStream(io.RawIOBase):
 
 
 def queue_standard_output(*, as_json: bool) -> None:
-    """Make writes to both standard streams return at once, and flush them when the process exits.
+    """Make writes to both standard streams return at once, choose their log formats, and flush them at exit.
 
     Idempotent. Does nothing if the caller has redirected the streams. With `as_json`, the notice about dropped lines
     on standard output is a JSON event.
@@ -57,12 +60,14 @@ def queue_standard_output(*, as_json: bool) -> None:
     if sys.stdout is not sys.__stdout__ or sys.stderr is not sys.__stderr__:
         return
     stdout, stderr = _or_null(sys.stdout), _or_null(sys.stderr)
+    choose_log_formats(stdout, stderr, as_json=as_json)
     queue = _queues[_STDOUT] = OutputQueue(stdout.fileno(), partial(_gap_notice, as_json=as_json))
     sys.stdout = _queued(stdout, queue)
     # Streams with one destination share a queue, which keeps their lines in order.
     if not os.path.sameopenfile(stdout.fileno(), stderr.fileno()):
-        queue = _queues[_STDERR] = OutputQueue(stderr.fileno(), partial(_gap_notice, as_json=False))
+        queue = _queues[_STDERR] = OutputQueue(stderr.fileno(), partial(_gap_notice, as_json=False, on_stderr=True))
     sys.stderr = _queued(stderr, queue)
+    sys.excepthook = _report_crash
     atexit.register(_flush_at_exit)
 
 
@@ -96,9 +101,15 @@ def _queued(original: TextIO, queue: OutputQueue) -> TextIO:
     return io.TextIOWrapper(_QueuedStream(original, queue), original.encoding, "backslashreplace", line_buffering=True)
 
 
-def _gap_notice(lines: int, *, as_json: bool) -> bytes:
+def _gap_notice(lines: int, *, as_json: bool, on_stderr: bool = False) -> bytes:
     text = f"{lines} lines of output were dropped because they could not be written. No money is affected"
-    return f"{json.dumps({'event': 'output_dropped', 'lines': lines, 'text': text}) if as_json else text}\n".encode()
+    line = format_event("output_dropped", text, {"lines": lines, "text": text}, as_json=as_json, on_stderr=on_stderr)
+    return f"{line}\n".encode()
+
+
+def _report_crash(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    message = f"internal error ({kind.__name__}); standard error has the traceback. Please report it"
+    report_fatal_error(message, 1, printed="".join(traceback.format_exception(kind, error, trace)).rstrip())
 
 
 def _flush_at_exit() -> None:
@@ -109,5 +120,5 @@ def _flush_at_exit() -> None:
         if _STDERR in _queues:
             # A consumer that closed its pipe, like `head`, did not want the rest.
             if unwritten and not isinstance(_queues[_STDOUT].error, BrokenPipeError):
-                _queues[_STDERR].put(_gap_notice(unwritten, as_json=False))
+                _queues[_STDERR].put(_gap_notice(unwritten, as_json=False, on_stderr=True))
             _queues[_STDERR].drain(OUTPUT_STALL_S)

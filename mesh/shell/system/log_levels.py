@@ -1,0 +1,49 @@
+"""The level of each event that a program prints. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final
+
+
+class Level(StrEnum):
+    INFO = "info"
+    WARNING = "warning"
+    """Something failed or is suspicious, and the program continues."""
+    ERROR = "error"
+    """The program or device cannot continue without an operator."""
+
+
+_INFO: Final = """
+    arrived batch carried catch_up checks declared fiscal_marks forwarded in_step loaded met parted plan reached
+    rebuilding receipts recovered resent standby told
+"""
+_WARNING: Final = """
+    conflict failed network not_loaded note output_dropped refused revoked rolled_back trouble unreachable warning
+    wrong_code
+"""
+LOG_EVENTS: Final = {
+    **dict.fromkeys(_INFO.split(), Level.INFO),
+    **dict.fromkeys(_WARNING.split(), Level.WARNING),
+    **dict.fromkeys(("fatal", "fork"), Level.ERROR),
+}
+"""The usual level of each log event. Other events announce an address or reply to a command, and scripts parse them."""
+
+
+def event_level(event: str, fields: Mapping[str, object]) -> Level:
+    """Return an event's level. A `level` field overrides it, for example in a `note` that reports no problem."""
+    match event, fields:
+        case _, {"level": Level() as level}:
+            return level
+        case ("revoked", {"own": True}) | ("closed", {"reason": _}) | ("warm", {"obstacle": str()}):
+            return Level.ERROR
+        case "catch_up", {"stalled": True}:
+            return Level.WARNING
+        case _:
+            return LOG_EVENTS.get(event, Level.INFO)
+
+
+def is_log_line(event: str, text: str) -> bool:
+    """Return whether an event's text may get a timestamp. A register's AMBER line is a `refused` event, but a reply."""
+    return event in LOG_EVENTS and not text.startswith("AMBER")
