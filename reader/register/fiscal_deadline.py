@@ -225,7 +225,7 @@ class FiscalDeadline:
 
 
 def _reply(light: Light, title: str, text: str) -> RegisterReply:
-    fields = {"text": text, "level": Level.INFO if light is Light.PLAIN else Level.WARNING}
+    fields: dict[str, Json] = {"text": text, "level": Level.INFO if light is Light.PLAIN else Level.WARNING}
     return RegisterReply("fiscal", text, Panel(light, title, staff=text), WARNING_S, fields)
 
 
