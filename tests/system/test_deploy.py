@@ -1,0 +1,59 @@
+"""The files in deploy/, with their real programs. tests/system/test_failover.py runs them all together."""
+
+import socket
+import ssl
+from contextlib import suppress
+from http.client import HTTPSConnection
+
+import psycopg
+import pytest
+
+from tests.system.cluster import HOST, PatroniCluster, SynchronousPair, poll
+from tests.system.load_balancer import haproxy
+
+
+def request_without_certificate(cluster, port, method, path):
+    connection = HTTPSConnection(HOST, port, context=ssl.create_default_context(cafile=cluster.authority))
+    try:
+        connection.request(method, path)
+        return connection.getresponse().status
+    finally:
+        connection.close()
+
+
+def test_patroni_and_etcd_elect_a_primary_that_waits_for_a_replica(require_program):
+    with PatroniCluster(require_program) as cluster:
+        cluster.create_nodes(3)
+        node, *others = cluster.nodes
+        for other in others:
+            cluster.start_etcd(other)
+        cluster.start_node(node)
+        poll(lambda: node.query("SHOW synchronous_standby_names") == [("*",)])
+        assert node.query("SHOW synchronous_commit") == [("on",)]
+        assert request_without_certificate(cluster, node.api_port, "GET", "/liveness") == 200
+        assert request_without_certificate(cluster, node.api_port, "POST", "/reload") == 403
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            request_without_certificate(cluster, node.etcd_port, "GET", "/version")
+
+
+@pytest.mark.full
+def test_ledger_role_needs_tls_and_its_password_and_may_only_create_schemas(require_program):
+    with SynchronousPair(require_program) as cluster:
+        cluster.start()
+        for wrong in ({"sslmode": "disable"}, {"password": "wrong"}, {"dbname": "postgres"}):
+            with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry|password authentication failed"):
+                psycopg.connect(cluster.address(), **wrong)
+        with psycopg.connect(cluster.address(), autocommit=True) as connection:
+            connection.execute("CREATE SCHEMA venue")
+            for statement in ("CREATE DATABASE other", "CREATE ROLE other", "CREATE TABLE public.other ()"):
+                with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                    connection.execute(statement)
+
+
+def test_haproxy_starts_without_warnings_and_closes_connections_while_no_service_is_ready(require_program, tmp_path):
+    with haproxy(require_program, tmp_path) as balancer:
+        log = tmp_path / "haproxy.log"
+        poll(lambda: "backend riverside has no server available" in log.read_text(encoding="utf-8"))
+        with socket.create_connection((HOST, balancer.port)) as connection, suppress(ssl.SSLError, ConnectionError):
+            ssl.create_default_context().wrap_socket(connection, server_hostname="Riverside.example.org")
+        poll(lambda: "settlement riverside/<NOSRV>" in log.read_text(encoding="utf-8"))
