@@ -37,9 +37,11 @@ def test_there_is_a_unit_for_each_program_that_runs_all_night() -> None:
         "tapmesh-courier.service",
         "tapmesh-dashboard@.service",
         "tapmesh-fiscal.service",
+        "tapmesh-fiscal@.service",
         "tapmesh-gateway.service",
         "tapmesh-reader@.service",
         "tapmesh-settlement.service",
+        "tapmesh-settlement@.service",
     ]
 
 
