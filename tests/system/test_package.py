@@ -65,6 +65,12 @@ def test_wheel_has_every_file_of_the_packages(built):
         assert {name for name in wheel.namelist() if name.startswith(PACKAGES)} == files
 
 
+def test_package_installs_every_deployment_file(built):
+    deploy = built / "source" / "deploy"
+    files = [path.relative_to(deploy) for path in deploy.rglob("*") if path.is_file()]
+    assert files and [file for file in files if not (built / "prefix/share/tapmesh" / file).is_file()] == []
+
+
 @pytest.mark.parametrize("script", ["prefix/share/tapmesh/install", "source/packaging/install"])
 def test_install_script_creates_the_user_the_units_and_their_manuals(
     built, script, tmp_path, require_program, require_system
