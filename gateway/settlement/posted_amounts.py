@@ -35,7 +35,7 @@ REIMBURSEMENT: Final = 0x101
 
 
 class AdjustmentReason(IntEnum):
-    """The reason that a tap is not posted as signed. The values are stored on disk; docs/BACKENDS.md explains them."""
+    """The reason that a tap is not posted as signed. The values are stored on disk; the webhook API documents them."""
 
     NONE = 0
     ABORTED = 1

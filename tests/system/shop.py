@@ -24,10 +24,12 @@ from mesh.shell.devices.device import open_device
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.factory import Wristband
+from tests.openapi import check_webhook
 from tests.programs import PATIENCE_S, TREE
 from tests.system.processes import Enrolled
 
 PAGE: Final = TREE / "docs" / "BACKENDS.md"
+_RECORDER: Final = Path(__file__).with_name("recorded_receiver.py")
 BAR: Final = 'Bar "À côté" 東京 😀'
 """A name with quotes and non-ASCII characters."""
 
@@ -103,7 +105,7 @@ class Shop:
         """From here on somebody answers."""
         self._until_open.close()
         self._process = subprocess.Popen(
-            [*self._inside, sys.executable, "-c", receiver_of_the_page()],
+            [*self._inside, sys.executable, "-P", _RECORDER, receiver_of_the_page()],
             cwd=self._directory,
             env=self._environment,
             stdout=subprocess.DEVNULL,
@@ -115,6 +117,11 @@ class Shop:
         if self._process is not None:
             self._process.send_signal(signal.SIGKILL)
             self._process.wait(PATIENCE_S)
+
+    def requests(self) -> list[tuple[dict[str, str], bytes]]:
+        """Return the headers and body of each distinct request received."""
+        recorded = (json.loads(path.read_bytes()) for path in self._directory.glob("requests/*"))
+        return [(headers, body.encode()) for headers, body in recorded]
 
     def accounts(self) -> Counter[str]:
         """What each account comes to."""
@@ -135,9 +142,11 @@ class Shop:
 
 @contextmanager
 def shop(directory: Path, secret: str, inside: Sequence[str] = ()) -> Iterator[Shop]:
-    """Yield a receiver that has not been started, and kill it afterwards."""
+    """Yield a receiver that has not been started, and kill it afterwards. Its requests must match the description."""
     made = Shop(directory, secret, inside)
     try:
         yield made
     finally:
         made.kill()
+    for request in made.requests():
+        check_webhook(*request)

@@ -19,6 +19,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.read_only import inspect_directory
+from tests.openapi import check_shop
 from tests.programs import PATIENCE_S, Program, run_ok
 from tests.stocked import cash_sale
 from tests.system.commands import CATALOGUE, SETTLEMENT, STOCK
@@ -77,7 +78,7 @@ class Event:
 
 
 class Shop:
-    """An online shop on the service's machine."""
+    """An online shop on the service's machine. Every exchange must match the OpenAPI description."""
 
     def __init__(self, opened: dict[str, Any]) -> None:
         self.port = opened["port"]
@@ -86,9 +87,12 @@ class Shop:
     def ask(self, method: str, order: str, body: str = "", secret: str = "") -> tuple[int, Any]:
         with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:
             headers = {"Authorization": f"Bearer {secret or self.secret}"}
-            connection.request(method, f"/v1/orders/{order}", body, headers)
-            answer = connection.getresponse()
-            return answer.status, json.loads(answer.read())
+            request = (method, f"/v1/orders/{order}", body, headers)
+            connection.request(*request)
+            response = connection.getresponse()
+            data = response.read()
+        check_shop(*request, response, data)
+        return response.status, json.loads(data)
 
     def take(self, order: str, beers: int) -> tuple[int, Any]:
         return self.ask("PUT", order, json.dumps({"bar": "Bar A", "product": "Beer", "number": beers}))

@@ -2,7 +2,6 @@
 
 import json
 import random
-import re
 from contextlib import closing
 from dataclasses import replace
 
@@ -18,7 +17,6 @@ from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_LINES_MAX
 from tests.factory import LogWriter, Wristband
 from tests.sale_events import BEER, SALES, TAPS, VOUCHER, Evening, backend_events, drain, post, runs, sell, sign_in
-from tests.system.shop import PAGE
 
 REFUNDED_BEER = replace(BEER, quantity=-1, gross_minor=-600, net_minor=-500)
 
@@ -101,15 +99,6 @@ def test_refund_names_its_sale_and_the_cashier_who_made_it(evening):
     assert {(refund["about"], refund["total"], refund["lines"][0]["kind"]) for refund in refunds} == {
         (sale["sale"], -600, "refund")
     }
-
-
-def test_documented_example_has_the_fields_of_an_event(evening):
-    (example,) = re.findall(r"^```json\n(.*?)^```", PAGE.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
-    (documented,), bar = json.loads(example)["sales"], evening.register()
-    sell(bar, 1, [replace(BEER, discount_minor=100, reason=DiscountReason.STAFF)])
-    _, (sale,) = backend_events(evening.root, runs(*evening.logs, bar))
-    assert list(documented) == list(sale)
-    assert all(list(documented[part][0]) == list(sale[part][0]) for part in ("lines", "discounts", "payments"))
 
 
 def test_invalid_entries_have_no_effect(evening):

@@ -1,0 +1,125 @@
+"""The OpenAPI descriptions and webhook signatures against the traffic of running programs.
+
+`tests.system.shop.shop` and `tests.system.test_stock.Shop` check every exchange in every test. The tests here make
+sure that everything described also occurs.
+"""
+
+import json
+import secrets
+from dataclasses import replace
+
+import pytest
+from jsonschema import Draft202012Validator
+from openapi_core.validation.request.exceptions import InvalidRequestBody
+from openapi_spec_validator import OpenAPIV31SpecValidator
+from standardwebhooks import Webhook, WebhookVerificationError
+
+from gateway.backends.secret import SECRET_FILE, format_secret
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.reimbursement import ReimbursementBody
+from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
+from mesh.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.limits import SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
+from tests.factory import Wristband
+from tests.openapi import check_webhook, description
+from tests.sale_events import BEER, sale_body
+from tests.system.shop import shop
+from tests.system.test_backend_sales import register, until_delivered
+from tests.system.test_backends import gateway, secret_of
+from tests.system.test_stock import Event, Shop
+
+__all__ = ["register"]
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize("name", ["webhooks", "shop"])
+def test_description_and_its_examples_are_valid(name):
+    document = description(name)
+    OpenAPIV31SpecValidator(document).validate()
+    for schema in document["components"]["schemas"].values():
+        for example in schema.get("examples", ()):
+            Draft202012Validator({**schema, "components": document["components"]}).validate(example)
+
+
+def trade_in_every_way(register):
+    """Record every type of tap, and every kind of receipt line and discount."""
+    band, replacement, cloned = (Wristband(register.venue, number) for number in (101, 102, 103))
+    tap, operations = register._tap, (Operation.ISSUE, Operation.TOP_UP, Operation.REFUND, Operation.PAYOUT)
+    taps = [*(tap(band, operation, 500) for operation in operations), tap(band, Operation.SALE, 100)]
+    taps.append(tap(band, Operation.VOID, 100, about=taps[-1].tap_id))
+    taps.append(tap(replacement, Operation.REISSUE, band.balance, about=band.sealed[:RECORD_BYTES]))
+    taps += [tap(cloned, Operation.ISSUE, 500), tap(cloned.clone(), Operation.SALE, 400)]
+    claim = ReimbursementBody(cloned.card, record_hash(cloned.sealed)[:16], taps[-1].tap_id, 400)
+    taps.append(tap(cloned, Operation.SALE, 300))
+    lines = [
+        *(OrderLine(LineKind.GOODS, 1, 2, 600, 120, reason, 2000, 1080, 900) for reason in DiscountReason if reason),
+        OrderLine(LineKind.CUP_OUT, 2, 2, 200, 0, 0, None, 400, None),
+        OrderLine(LineKind.CUP_BACK, 2, -1, 200, 0, 0, None, -200, None),
+        OrderLine(LineKind.TIP, 0, 1, 23, 0, 0, None, 23, None),
+    ]
+    sale, free = sale_body(101, lines), OrderLine(LineKind.GOODS, 1, 1, 600, 600, DiscountReason.GIFT, 2000, 0, 0)
+    refund = sale_body(102, [replace(BEER, quantity=-1, gross_minor=-600, net_minor=-500)], about=sale.nonce)
+    sales = [sale, refund, sale_body(103, [free], [Tender(PaymentMethod.GIVEN, 0, b"")])]
+    register.append(
+        *((Kind.TAP, body.encode()) for body in taps),
+        (Kind.BORNE, claim.encode()),
+        *((Kind.SALE, body.encode()) for body in sales),
+    )
+    register.sell_beers(1)
+
+
+@pytest.mark.proves("C7")
+def test_every_event_type_is_described_and_either_secret_verifies_it(register, tmp_path):
+    trade_in_every_way(register)
+    keys = [secret_of(register.directory), format_secret(secrets.token_bytes(32))]
+    (register.directory / SECRET_FILE).write_text("\n".join(keys), encoding="utf-8")
+    with shop(tmp_path, keys[1]) as backend:
+        backend.open()
+        with gateway(register, f"sales+{backend.address}") as program:
+            until_delivered(program)
+    batches = []
+    for headers, body in backend.requests():
+        batch, same = (Webhook(key).verify(body, headers) for key in keys)
+        assert batch == same
+        batches.append(batch)
+        for key, data in ((keys[0], body.replace(b"EUR", b"USD")), (format_secret(bytes(32)), body)):
+            with pytest.raises(WebhookVerificationError):
+                Webhook(key).verify(data, headers)
+
+    taps, sales = ([event for batch in batches for event in batch.get(key, ())] for key in ("events", "sales"))
+    lines = [line for sale in sales for line in sale["lines"]]
+    schemas = description("webhooks")["components"]["schemas"]
+    for name, key, objects in (("Tap", "type", taps), ("Tap", "account", taps), ("Line", "kind", lines)):
+        assert {one[key] for one in objects} == set(schemas[name]["properties"][key]["x-extensible-enum"])
+    assert {line["method"] for line in lines} == set(schemas["Method"]["x-extensible-enum"])
+    assert {event["venue_id"] for event in taps + sales} == {register.venue.root.venue_id.hex()}
+
+    later = json.dumps({**batches[0], "sales": [{**sales[0], "table": 7}], "events": []}).encode()
+    check_webhook(headers, later, strict=False)
+    with pytest.raises(InvalidRequestBody):
+        check_webhook(headers, later)
+
+
+def test_every_shop_operation_and_status_is_described(tmp_path):
+    event = Event(tmp_path)
+    event.deliver()
+    event.enrol_all()
+    with event.service() as service:
+        client, address = Shop(service.until("shop")), service.until("ready")["address"]
+        event.forward(address, event.office / "manager")
+        longest = "x" * SHOP_ORDER_ID_CHARS_MAX
+        responses = {
+            "put": [client.take(longest, 1), client.take(longest, 2), client.take("b", STOCK_NUMBER_MAX)],
+            "delete": [client.ask("DELETE", longest)],
+        }
+        responses["put"] += [client.take(longest, 1), client.take("c", 0)]
+        responses["put"].append(client.ask("PUT", "d", " " * (SHOP_REQUEST_BYTES_MAX + 1)))
+        for method, seen in responses.items():
+            seen += [client.ask(method.upper(), "e", secret="wrong"), client.ask(method.upper(), f"{longest}x")]
+    (operations,) = description("shop")["paths"].values()
+    assert {method: {str(status) for status, _ in seen} for method, seen in responses.items()} == {
+        method: set(operation["responses"]) - {"default"}
+        for method, operation in operations.items()
+        if method != "parameters"
+    }
