@@ -9,7 +9,6 @@ from __future__ import annotations
 import csv
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import closing
 from dataclasses import dataclass
 from io import StringIO
 from pathlib import Path
@@ -18,9 +17,9 @@ from typing import Final
 from gateway.selftest.scenarios import best_stocked
 from gateway.selftest.snapshot import RegisterSnapshot, take_snapshot
 from gateway.settlement.audit import REBUILD_NEEDED
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.store import LedgerStore
+from mesh.core.certificate import DeviceCertificate, parse_venue_root
 from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
 from mesh.errors import LocalError
@@ -50,21 +49,17 @@ class NotPrepared(LocalError):
 class SelftestLedger:
     """Read-only access to a test event's ledger while the settlement service runs."""
 
-    path: Path
-    root: VenueRoot
+    store: LedgerStore
 
     def snapshot(self, register: DeviceCertificate) -> RegisterSnapshot:
-        with closing(self.open()) as ledger:
+        with self.store.read() as ledger:
             return take_snapshot(ledger, register)
 
     def orders(self, prefix: str) -> list[str]:
         """Return the ids, starting with `prefix`, of the online orders that reserve stock."""
-        with closing(self.open()) as ledger:
+        with self.store.read() as ledger:
             order_ids = {buyer for shelf in ledger.stock() for buyer, _ in shelf.line if isinstance(buyer, str)}
         return sorted(buyer for buyer in order_ids if buyer.startswith(prefix))
-
-    def open(self) -> SqliteLedger:
-        return SqliteLedger(self.path, self.root, read_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,14 +86,15 @@ def find_ledger(directory: Path) -> SelftestLedger:
             f"{directory} belongs to a real event, and these tests record fictitious sales: no test was started. "
             f"Create a test event and enrol your devices in it, each in a new directory: {_INIT_COMMAND}"
         )
-    if not (directory / DATABASE_FILE).exists():
+    store = locate_ledger(directory, root)
+    if not store.exists():
         raise LedgerNotFound(no_ledger)
-    return SelftestLedger(directory / DATABASE_FILE, root)
+    return SelftestLedger(store)
 
 
 def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTest:
     """Select the named register or the first with stock. Raise :class:`NotPrepared` if prices or stock are missing."""
-    with closing(database.open()) as ledger:
+    with database.store.read() as ledger:
         if not ledger.is_up_to_date:
             raise LedgerNotFound(f"no test was started: {REBUILD_NEEDED}")
         registers = [

@@ -1,59 +1,146 @@
-"""Assembles and runs a settlement service from its device directory."""
+"""Assembles and runs a settlement service from its device directory.
+
+On PostgreSQL several processes may run for one venue. One is active; the others are standbys, which close every
+connection at once. A process that loses its lease or the database drops its memory and becomes a standby.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Final, NoReturn
 
 import trio
 
-from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.checkpoint import keep_checkpoint
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.fiscal_marks import FiscalAckStore
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.rows import LedgerUnavailable
 from gateway.settlement.server import listen, require_settlement, serve
 from gateway.settlement.service import SettlementService, UploadSummary
 from gateway.settlement.shop import ShopApi, ShopListener, read_shop_secrets
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.state import ActiveService, ServiceState
+from gateway.settlement.status import serve_status
+from gateway.settlement.store import ActiveLedger, LedgerStore
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.lock import lock_directory
+
+_RETRY_S: Final = 1.0
+"""The pause after stepping down. It lets a healthy standby take the lease first."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceEvents:
+    """What a service tells its operator. `on_active` and `on_standby` receive the bound port."""
+
+    report: Callable[[str], None] = lambda text: None
+    on_upload: Callable[[UploadSummary], None] = lambda summary: None
+    on_active: Callable[[int], None] = lambda port: None
+    on_standby: Callable[[int, str], None] = lambda port, reason: None
+    """Called whenever the reason changes."""
+    state: ServiceState = field(default_factory=ServiceState)
 
 
 async def run_settlement(
     directory: Path,
     host: str,
     port: int,
+    events: ServiceEvents,
     *,
     new_epoch: bool = False,
-    on_upload: Callable[[UploadSummary], None] = lambda summary: None,
-    report: Callable[[str], None] = lambda text: None,
     shop: ShopListener | None = None,
-    task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until cancelled, passing the bound port to `task_status`. `shop` enables the online shop API."""
+    """Serve until cancelled. `shop` enables the online shop API."""
     identity = load_identity(directory)
     require_settlement(identity)
+    store = locate_ledger(directory, identity.root)
     with lock_directory(directory):
         listeners = await listen(host, port)
-        shop_secrets = [] if shop is None else read_shop_secrets(directory)
-        shop_listeners = [] if shop is None else await shop.listen()
-        path = directory / DATABASE_FILE
-        if inspect_ledger_file(path) is LedgerFileState.WAL_MISSING:
-            report(missing_wal_warning(path))
-            new_epoch = True
-        ledger = SqliteLedger(path, identity.root, new_epoch=new_epoch, progress=report)
+        shop_listeners: list[trio.SocketListener] = []
         try:
-            fiscal_acks = FiscalAckStore(directory, identity.root)
-            service = SettlementService(
-                ledger, identity.certificate, identity.signer, marks=fiscal_acks, on_upload=on_upload
-            )
+            shop_secrets = [] if shop is None else read_shop_secrets(directory)
+            shop_listeners = [] if shop is None else await shop.listen()
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(keep_checkpoint, directory, partial(service.read, VenueLedger.count_entries), report)
-                if shop_listeners:
-                    nursery.start_soon(trio.serve_listeners, ShopApi(service, shop_secrets).connection, shop_listeners)
-                await nursery.start(partial(serve, service, identity, listeners, report=report))
-                task_status.started(listeners[0].socket.getsockname()[1])
+                await nursery.start(serve_status, events.state, identity, events.report)
+                await _Process(identity, store, events, listeners, shop_listeners, shop_secrets).run(new_epoch)
         finally:
-            ledger.close()
+            for listener in (*listeners, *shop_listeners):
+                listener.socket.close()
+
+
+@dataclass(frozen=True, slots=True)
+class _Process:
+    identity: Identity
+    store: LedgerStore
+    events: ServiceEvents
+    listeners: Sequence[trio.SocketListener]
+    shop_listeners: Sequence[trio.SocketListener]
+    shop_secrets: list[bytes]
+
+    @property
+    def _port(self) -> int:
+        return int(self.listeners[0].socket.getsockname()[1])
+
+    async def run(self, new_epoch: bool) -> NoReturn:
+        pause_s = 0.0
+        while True:
+            try:
+                async with trio.open_nursery() as nursery:
+                    standing_by = trio.CancelScope()
+                    nursery.start_soon(self._close_connections, standing_by)
+                    await trio.sleep(pause_s)
+                    async with self.store.write(self._report_from_thread, self._stand_by, new_epoch=new_epoch) as held:
+                        new_epoch = False
+                        standing_by.cancel()
+                        await self._serve(held)
+            except* LedgerUnavailable as errors:
+                await trio.lowlevel.checkpoint()  # A shutdown closes the connection too.
+                self._stand_by(str(next(flatten_errors(errors))))
+                pause_s = _RETRY_S
+
+    def _report_from_thread(self, text: str) -> None:
+        trio.from_thread.run_sync(self.events.report, text)
+
+    def _stand_by(self, reason: str) -> None:
+        if reason != self.events.state.standby_reason:
+            self.events.state.standby_reason = reason
+            self.events.on_standby(self._port, reason)
+
+    async def _close_connections(self, scope: trio.CancelScope) -> None:
+        with scope:
+            await trio.serve_listeners(trio.aclose_forcefully, _duplicate([*self.listeners, *self.shop_listeners]))
+
+    async def _serve(self, held: ActiveLedger) -> None:
+        identity, events, state = self.identity, self.events, self.events.state
+        service = SettlementService(
+            held.ledger,
+            identity.certificate,
+            identity.signer,
+            marks=FiscalAckStore(identity.directory, identity.root),
+            on_upload=events.on_upload,
+            check_lease=held.check_lease,
+        )
+        try:
+            async with trio.open_nursery() as nursery:
+                count_entries = partial(service.read, VenueLedger.count_entries)
+                nursery.start_soon(keep_checkpoint, identity.directory, count_entries, events.report)
+                if self.shop_listeners:
+                    shop = ShopApi(service, self.shop_secrets)
+                    nursery.start_soon(trio.serve_listeners, shop.connection, _duplicate(self.shop_listeners))
+                count_connected = await nursery.start(
+                    serve, service, identity, _duplicate(self.listeners), held.contacts, events.report
+                )
+                state.active, state.standby_reason = ActiveService(service, held, count_connected), ""
+                state.activations += 1
+                events.on_active(self._port)
+        finally:
+            state.active = None
+
+
+def _duplicate(listeners: Sequence[trio.SocketListener]) -> list[trio.SocketListener]:
+    """Return listeners on the same sockets. Closing them leaves the ports bound."""
+    return [trio.SocketListener(listener.socket.dup()) for listener in listeners]

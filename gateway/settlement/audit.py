@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.report import ledger_report
 from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import encode_batch
@@ -39,36 +42,39 @@ class AuditResult:
 
 
 def audit(directory: Path, root: VenueRoot) -> AuditResult:
-    """Replay and verify every entry of the ledger in `directory`, without modifying it.
+    """Audit the ledger of a settlement service's directory: see :func:`audit_ledger`."""
+    with locate_ledger(directory, root).read() as ledger:
+        return audit_ledger(ledger)
+
+
+def audit_ledger(original: VenueLedger) -> AuditResult:
+    """Replay and verify every entry of a ledger, without modifying it.
 
     Raises :class:`LedgerOutdated` if the service has not rebuilt the ledger since an upgrade.
     """
-    with tempfile.TemporaryDirectory() as scratch:
-        original = SqliteLedger(directory / DATABASE_FILE, root, read_only=True)
-        rebuilt = SqliteLedger(Path(scratch) / DATABASE_FILE, root)
-        try:
-            if not original.is_up_to_date:
-                raise LedgerOutdated(REBUILD_NEEDED)
-            differences = _replay(original, rebuilt)
-            before, after = (
-                ledger_report(ledger) | {"posted": ledger.posted_by_device()} for ledger in (original, rebuilt)
-            )
-            differences += [
-                f"{name}: the ledger says {before[name]}, its entries say {after[name]}"
-                for name in before
-                if name not in {"epoch", "verified"} and before[name] != after[name]
-            ]
-            if _stock_from_entries(original) != _stock_from_entries(rebuilt):
-                differences.append("stock: the recorded sales do not match the entries")
-            if original.heads() != rebuilt.heads():
-                differences.append("heads: the stored heads do not match the entries")
-            return AuditResult(rebuilt.totals().entries, tuple(differences))
-        finally:
-            original.close()
-            rebuilt.close()
+    if not original.is_up_to_date:
+        raise LedgerOutdated(REBUILD_NEEDED)
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        closing(SqliteLedger(Path(scratch) / DATABASE_FILE, original.root)) as rebuilt,
+    ):
+        differences = _replay(original, rebuilt)
+        before, after = (
+            ledger_report(ledger) | {"posted": ledger.posted_by_device()} for ledger in (original, rebuilt)
+        )
+        differences += [
+            f"{name}: the ledger says {before[name]}, its entries say {after[name]}"
+            for name in before
+            if name not in {"epoch", "verified"} and before[name] != after[name]
+        ]
+        if _stock_from_entries(original) != _stock_from_entries(rebuilt):
+            differences.append("stock: the recorded sales do not match the entries")
+        if original.heads() != rebuilt.heads():
+            differences.append("heads: the stored heads do not match the entries")
+        return AuditResult(rebuilt.totals().entries, tuple(differences))
 
 
-def _stock_from_entries(ledger: SqliteLedger) -> list[tuple[object, ...]]:
+def _stock_from_entries(ledger: VenueLedger) -> list[tuple[object, ...]]:
     """Return the stock without online shop orders, which cannot be replayed from entries."""
     return [
         (stock.bar, stock.product, stock.delivered, [item for item in stock.line if isinstance(item[0], int)])
@@ -76,7 +82,7 @@ def _stock_from_entries(ledger: SqliteLedger) -> list[tuple[object, ...]]:
     ]
 
 
-def _replay(original: SqliteLedger, rebuilt: SqliteLedger) -> list[str]:
+def _replay(original: VenueLedger, rebuilt: VenueLedger) -> list[str]:
     differences = []
     rebuilt.disable_quotas()
     batches = _stored_batches(original)
@@ -90,7 +96,7 @@ def _replay(original: SqliteLedger, rebuilt: SqliteLedger) -> list[str]:
     return differences
 
 
-def _stored_batches(original: SqliteLedger) -> Iterator[OfferedBatch]:
+def _stored_batches(original: VenueLedger) -> Iterator[OfferedBatch]:
     for chain in original.chains():
         pending: list[bytes] = []
         for entry in chain.entries:

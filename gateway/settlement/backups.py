@@ -77,23 +77,27 @@ def back_up(ledger: Path, venue_id: bytes, path: Path) -> int:
     The service may keep running. Raises :class:`AlreadyExists`, :class:`LedgerDamaged` or another `TapmeshError`,
     without creating the file.
     """
-    require_absent(path)
-    with closing(open_read_only(ledger, venue_id)) as source, _new_file(path) as partial:
-        copy = apsw.Connection(str(partial))
-        try:
-            with copy.backup("main", source, "main") as backup:
-                backup.step()
-            _check_integrity(copy, ledger)
-            copy.execute("PRAGMA journal_mode=delete").fetchall()
-            copy.execute("UPDATE store SET epoch = ?", (BACKUP_EPOCH,))
-            ((entries,),) = copy.execute("SELECT count(*) FROM entry").fetchall()
-        finally:
-            copy.close()
+    with (
+        closing(open_read_only(ledger, venue_id)) as source,
+        new_backup_file(path) as partial,
+        closing(apsw.Connection(str(partial))) as copy,
+    ):
+        with copy.backup("main", source, "main") as backup:
+            backup.step()
+        return finish_backup(copy, str(ledger))
+
+
+def finish_backup(copy: apsw.Connection, ledger: str) -> int:
+    """Check a complete copy of `ledger`, mark it as a backup, and return its entry count."""
+    _check_integrity(copy, ledger)
+    copy.execute("PRAGMA journal_mode=delete").fetchall()
+    copy.execute("UPDATE store SET epoch = ?", (BACKUP_EPOCH,))
+    ((entries,),) = copy.execute("SELECT count(*) FROM entry").fetchall()
     assert isinstance(entries, int)
     return entries
 
 
-def _check_integrity(copy: apsw.Connection, ledger: Path) -> None:
+def _check_integrity(copy: apsw.Connection, ledger: str) -> None:
     try:
         faults = [str(row[0]) for row in copy.execute("PRAGMA integrity_check(3)") if row[0] != "ok"]
     except (apsw.CorruptError, apsw.NotADBError) as error:
@@ -106,8 +110,9 @@ def _check_integrity(copy: apsw.Connection, ledger: Path) -> None:
 
 
 @contextmanager
-def _new_file(path: Path) -> Iterator[Path]:
+def new_backup_file(path: Path) -> Iterator[Path]:
     """Yield a temporary path, then sync it and rename it to `path`, which must not exist."""
+    require_absent(path)
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
         os.close(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))

@@ -16,9 +16,8 @@ from typing import Final, NoReturn
 
 import trio
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.holdings import LedgerHoldings
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.errors import StorageError, TapmeshError
 from mesh.shell.identity.keys import read_device_certificates
@@ -89,7 +88,7 @@ def _continue_from(file: CheckpointFile, directory: Path, root: VenueRoot) -> It
         file.open()  # Before the ledger, whose snapshot must not be older.
     except CheckpointUnusable:
         file.discard()
-    with closing(SqliteLedger(directory / DATABASE_FILE, root, read_only=True)) as ledger:
+    with locate_ledger(directory, root).read() as ledger:
         holdings = ledger.holdings(Tables(file))
         if (unfolded := holdings.count_unfolded()) is None:
             file.discard()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import signal
 from collections.abc import Iterable, Sequence
-from contextlib import closing
 from datetime import datetime
 from functools import cache, partial
 from pathlib import Path
@@ -15,17 +14,16 @@ import click
 import trio
 
 from gateway.settlement import takings_report
-from gateway.settlement.app import run_settlement
+from gateway.settlement.app import ServiceEvents, run_settlement
 from gateway.settlement.audit import REBUILD_NEEDED, audit
-from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
-from gateway.settlement.contacts import read_contacts
-from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.file_store import MIGRATED_FILE
+from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.report import ledger_report
 from gateway.settlement.service import UploadSummary
 from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListener
 from gateway.settlement.show import format_ledger
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
+from gateway.settlement.store import LedgerStore
 from mesh.commands.inspection import format_time
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import encode_csv
@@ -33,6 +31,7 @@ from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType
+from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -82,7 +81,11 @@ def settlement() -> None:
 )
 @_JSON
 def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore: bool, as_json: bool) -> None:
-    """Accept entries from gateways until stopped (Ctrl-C)."""
+    """Accept entries from gateways until stopped (Ctrl-C).
+
+    The ledger is the file settlement.db, unless the setting ledger = "postgresql://..." names a database. Then a copy
+    of the directory can run on another machine as a standby.
+    """
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
@@ -107,16 +110,23 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
         text = f"SHOP {url}; its secret is in {secret}"
         output.emit("shop", text, address=url, port=port, secret=str(secret))
 
+    def on_active(port: int) -> None:
+        url = f"https://{Endpoint(listen.host, port)}"
+        is_test = load_identity(directory).root.is_test
+        text = f"READY settlement service on {url}{f'. {TEST_EVENT}' if is_test else ''}"
+        output.emit("ready", text, address=url, port=port, test_event=is_test)
+
+    def on_standby(port: int, reason: str) -> None:
+        url = f"https://{Endpoint(listen.host, port)}"
+        output.emit("standby", f"STANDBY on {url}: {reason}", address=url, port=port, reason=reason)
+
     async def main() -> None:
+        events = ServiceEvents(note, on_upload, on_active, on_standby)
+        shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
-                start = partial(run_settlement, directory, listen.host, new_epoch=after_restore, on_upload=on_upload)
-                shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
-                bound_port: int = await nursery.start(partial(start, report=note, shop=shop), listen.port)
-                url = f"https://{Endpoint(listen.host, bound_port)}"
-                is_test = load_identity(directory).root.is_test
-                text = f"READY settlement service on {url}{f'. {TEST_EVENT}' if is_test else ''}"
-                output.emit("ready", text, address=url, port=bound_port, test_event=is_test)
+                start = partial(run_settlement, new_epoch=after_restore, shop=shop)
+                nursery.start_soon(start, directory, listen.host, listen.port, events)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
@@ -130,12 +140,12 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
 def show(directory: Path, as_json: bool) -> None:
     """Show totals, amounts owed, drawers, double spends and warnings. Works while the service runs."""
     with exit_on_error():
-        identity = load_identity(directory)
-        with closing(SqliteLedger(_checked_ledger_path(directory), identity.root, read_only=True)) as ledger:
+        store = _locate(directory)
+        with store.read() as ledger:
             if as_json:
                 echo(json.dumps(ledger_report(ledger)))
                 return
-            echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), read_contacts(directory)))
+            echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
 
 
 @settlement.command("takings")
@@ -153,9 +163,7 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
         for path in (to_csv, to_wristbands, to_products):
             if path is not None:
                 require_absent(path)
-        with closing(
-            SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
-        ) as ledger:
+        with _locate(directory).read() as ledger:
             config = ledger.document()
             if config is None:
                 raise LocalError(
@@ -192,9 +200,7 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         for path in (to_csv, to_sales):
             if path is not None:
                 require_absent(path)
-        with closing(
-            SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
-        ) as ledger:
+        with _locate(directory).read() as ledger:
             if not ledger.is_up_to_date:
                 raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
             stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.finality()
@@ -231,7 +237,7 @@ def _format_hour(start_ms: int) -> str:
 def verify(directory: Path) -> None:
     """Replay all entries, verify their signatures, and compare the result with the ledger. Read-only."""
     with exit_on_error():
-        result = audit(_checked_ledger_path(directory).parent, load_identity(directory).root)
+        result = audit(directory, _locate(directory).root)
         if result.differences:
             raise StorageError(
                 f"the ledger differs from its own entries: {'; '.join(result.differences)}. Nothing was changed; the "
@@ -248,15 +254,46 @@ def backup(directory: Path, file: Path) -> None:
     """Back up the ledger to the new file FILE. Works while the service runs.
 
     To restore, stop the service, move settlement.db and settlement.db-wal away, copy FILE to settlement.db, and start
-    the service. Gateways resend the entries that are newer than the backup.
+    the service. On PostgreSQL, use 'tapmesh settlement migrate --from FILE'. Gateways resend the entries that are newer
+    than the backup.
     """
     with exit_on_error():
-        entries = back_up(_checked_ledger_path(directory), load_identity(directory).root.venue_id, file)
+        entries = _locate(directory).back_up(file)
     echo(f"{entries} entries are in {file}; the integrity check passed")
 
 
-def _checked_ledger_path(directory: Path) -> Path:
-    path = directory / DATABASE_FILE
-    if inspect_ledger_file(path) is LedgerFileState.WAL_MISSING:
-        click.echo(f"Note: {missing_wal_warning(path)}", err=True)
-    return path
+@settlement.command()
+@_DIRECTORY
+@click.option(
+    "--from",
+    "backup_file",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Restore this backup instead of moving settlement.db.",
+)
+@click.option("--replace", is_flag=True, help="Discard the ledger that the database already has for this venue.")
+def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
+    """Move the ledger from settlement.db to PostgreSQL, and verify the copy.
+
+    Stop the service, and add ledger = "postgresql://USER@HOST/DATABASE" to its device.toml first. The database changes
+    only if every row reads back unchanged and the copy passes 'settlement verify'.
+    """
+    with exit_on_error():
+        store = configured_database(directory, load_identity(directory).root)
+        if store is None:
+            raise LocalError(
+                f'no database is configured: add ledger = "postgresql://USER@HOST/DATABASE" to '
+                f"{directory / SETTINGS_FILE}. Nothing was changed"
+            )
+        from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
+
+        entries = trio.run(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
+    echo(f"{entries} entries are in {store}: the ledger matches its entries")
+    if backup_file is None:
+        echo(f"The old file is now {directory / MIGRATED_FILE}, and is no longer used")
+
+
+def _locate(directory: Path) -> LedgerStore:
+    store = locate_ledger(directory, load_identity(directory).root)
+    if (warning := store.warning()) is not None:
+        click.echo(f"Note: {warning}", err=True)
+    return store

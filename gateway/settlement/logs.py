@@ -1,7 +1,7 @@
 """The ledger's in-memory index of logs: their authors, heads and trust state.
 
-Every change is written through to the open transaction. The process exits if that transaction fails, so memory and
-disk cannot diverge.
+Every change is written through to the open transaction. The index is discarded if that transaction fails, so memory
+and storage cannot diverge.
 """
 
 from __future__ import annotations

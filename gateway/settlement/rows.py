@@ -26,6 +26,10 @@ class LedgerDamaged(StorageError):
     """The file is not a tapmesh ledger, or is corrupt."""
 
 
+class LedgerUnavailable(StorageError):
+    """The ledger's database cannot be used now, or another process writes it. Load the ledger again to continue."""
+
+
 class LogRow(NamedTuple):
     """A log, keyed by `number`. Entries from seq `contested_from` on are untrusted."""
 
@@ -168,7 +172,7 @@ class LedgerRows(Protocol):
         ...
 
     def transaction(self) -> AbstractContextManager[None]:
-        """Commit the block atomically and durably, or raise `StorageError`, after which the process must exit."""
+        """Commit the block atomically and durably, or raise `StorageError`, after which the ledger is unusable."""
         ...
 
     def held(self, kind: type[CachedRow]) -> list[CachedRow]:

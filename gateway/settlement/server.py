@@ -15,7 +15,6 @@ import trio
 from gateway.settlement.admission import RequestAdmission
 from gateway.settlement.contacts import ContactLog
 from gateway.settlement.service import FORWARDING_ROLES, SettlementService, error_response, revoked_message
-from gateway.settlement.status import serve_status
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
@@ -23,7 +22,6 @@ from mesh.limits import HANDSHAKE_S_MAX, SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, 
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
-from mesh.shell.service.notice_text import unix_ms
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response, serve_connection
 
@@ -67,13 +65,17 @@ async def serve(
     service: SettlementService,
     identity: Identity,
     listeners: list[trio.SocketListener],
-    *,
+    contacts: ContactLog,
     report: Callable[[str], None],
-    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    *,
+    task_status: trio.TaskStatus[Callable[[], int]],
 ) -> None:
-    """Serve until cancelled. `report` receives a message for each refused connection."""
+    """Serve until cancelled. `report` receives a message for each refused connection.
+
+    `task_status` receives a function that counts the connected devices.
+    """
     context = server_context(identity)
-    admission, contacts = RequestAdmission(), ContactLog(identity.directory, unix_ms)
+    admission = RequestAdmission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
     handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
@@ -117,9 +119,7 @@ async def serve(
     service.on_revoked = disconnect
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.verify_signatures)
-        nursery.start_soon(contacts.keep_saved)
-        await nursery.start(serve_status, service, identity, contacts, count_connected, report)
-        task_status.started()
+        task_status.started(count_connected)
         await trio.serve_listeners(handle_connection, listeners, handler_nursery=nursery)
 
 

@@ -78,8 +78,13 @@ class SettlementService:
         *,
         marks: FiscalAckStore | None = None,
         on_upload: Callable[[UploadSummary], None] = lambda summary: None,
+        check_lease: Callable[[], None] = lambda: None,
     ) -> None:
-        """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit."""
+        """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit.
+
+        `check_lease` raises if another process may be the ledger's writer, which would make this one's answers stale.
+        """
+        self._check_lease = check_lease
         self._fiscal_acks = marks
         self._ledger = ledger
         self._certificate = certificate
@@ -249,7 +254,9 @@ class SettlementService:
         )
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
-        return await trio.to_thread.run_sync(work, limiter=self._limiter)
+        result = await trio.to_thread.run_sync(work, limiter=self._limiter)
+        self._check_lease()
+        return result
 
 
 def _parse_since(request: Request) -> int | None:

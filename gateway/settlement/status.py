@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing
 from pathlib import Path
 
 import trio
 
-from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
-from gateway.settlement.contacts import ContactLog, read_contacts
-from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.report import ledger_counts
-from gateway.settlement.service import SettlementService
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.rows import LedgerUnavailable
+from gateway.settlement.state import ServiceState
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.devices.quota_alerts import quota_alerts
@@ -28,21 +25,15 @@ from mesh.shell.system.standard_output import output_alerts
 
 
 async def serve_status(
-    service: SettlementService,
-    identity: Identity,
-    contacts: ContactLog,
-    connected: Callable[[], int],
-    report: Callable[[str], None],
-    *,
-    task_status: trio.TaskStatus[None],
+    state: ServiceState, identity: Identity, report: Callable[[str], None], *, task_status: trio.TaskStatus[None]
 ) -> None:
     """Serve the status socket until cancelled. Queries run in the ledger's thread, so a hung ledger fails the probe."""
 
     async def document() -> dict[str, Json]:
-        ledger, alerts = await service.read(lambda store: _summarise(store, identity.certificate))
+        settlement, alerts = await _describe_process(state, identity.certificate)
         return {
             **status_without_mesh(identity, unix_ms()),
-            "settlement": {"ledger": ledger, "devices_connected": connected(), "contacts": _list(contacts.last_ms)},
+            "settlement": settlement,
             "warnings": alerts_json([*alerts, *output_alerts()]),
         }
 
@@ -55,17 +46,30 @@ async def serve_status(
         task_status.started()
 
 
+async def _describe_process(state: ServiceState, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
+    reason = state.standby_reason
+    if (active := state.active) is not None:
+        try:
+            ledger, alerts = await active.service.read(lambda store: _summarise(store, certificate))
+        except LedgerUnavailable as error:
+            reason = str(error)
+        else:
+            connected, contacts = active.count_connected(), _list(active.held.contacts.last_ms)
+            return {"ledger": ledger, "devices_connected": connected, "contacts": contacts, "standby": None}, alerts
+    return {"ledger": None, "devices_connected": 0, "contacts": [], "standby": reason}, []
+
+
 def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     """Return the `settlement` field and the warnings of a stopped service. Changes nothing."""
-    path = directory / DATABASE_FILE
-    state = inspect_ledger_file(path)
-    if state is LedgerFileState.ABSENT:
+    store = locate_ledger(directory, root)
+    if not store.exists():
         return {"ledger": None, "devices_connected": None}, []
-    with closing(SqliteLedger(path, root, read_only=True)) as store:
-        ledger, alerts = _summarise(store, certificate)
-    if state is LedgerFileState.WAL_MISSING:
-        alerts.append(Alert("ledger", missing_wal_warning(path)))
-    return {"ledger": ledger, "devices_connected": None, "contacts": _list(read_contacts(directory))}, alerts
+    warning = store.warning()
+    with store.read() as snapshot:
+        ledger, alerts = _summarise(snapshot, certificate)
+    if warning is not None:
+        alerts.append(Alert("ledger", warning))
+    return {"ledger": ledger, "devices_connected": None, "contacts": _list(store.contacts())}, alerts
 
 
 def _list(contacts: Mapping[int, int]) -> Json:

@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.settlement import closing, results
 from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.case_source import LedgerCases
 from gateway.settlement.drawers import register_drawers
 from gateway.settlement.holdings import LedgerHoldings
 from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
@@ -49,8 +50,8 @@ _UNLIMITED: Final = 2**63 - 1
 class VenueLedger:
     """The ledger of one venue. Not thread-safe, and every method may block on the disk.
 
-    Each write is one transaction, durable when the call returns. After a :class:`~mesh.errors.StorageError` the process
-    must exit. Amounts are in the currency's minor unit, and `card` means a wristband id.
+    Each write is one transaction, durable when the call returns. After a :class:`~mesh.errors.StorageError` the object
+    must be discarded. Amounts are in the currency's minor unit, and `card` means a wristband id.
     """
 
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
@@ -413,6 +414,10 @@ class VenueLedger:
     def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""
         return LedgerHoldings(self._rows, self._logs, tables)
+
+    def cases(self) -> LedgerCases:
+        """Return the ledger as a source of double-spend cases."""
+        return LedgerCases(self._rows, self._logs, self._accounts)
 
     def count_entries(self) -> int:
         """Return the number of stored entries without reading the disk."""

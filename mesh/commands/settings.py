@@ -89,7 +89,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
 
 def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:
     """Return a setting's value, with secrets redacted, and its source."""
-    value, hide = loaded.value(spec.key), redact_address if spec.key == "upstream" else redact
+    value, hide = loaded.value(spec.key), redact_address if spec.key in {"upstream", "ledger"} else redact
     if isinstance(value, str):
         value = hide(value)
     elif isinstance(value, list):

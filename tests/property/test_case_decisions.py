@@ -8,7 +8,7 @@ import pytest
 
 from gateway.backends.local_ledger import open_local_ledger
 from gateway.settlement.audit import audit as verify_ledger
-from gateway.settlement.cases import LedgerCases
+from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import ledger_report
@@ -128,7 +128,7 @@ def test_decisions_converge_and_never_pay_twice(seed, tmp_path):
         assert ledger_report(ledger) == report
     assert report["balanced"] and report["accounts"]["borne_by_venue"] == credited_minor
     assert not verify_ledger(tmp_path, VENUE.root).differences
-    with closing(LedgerCases(path, VENUE.root)) as source:
+    with open_ledger_cases(path.parent, VENUE.root) as source:
         assert cases_document(source, find_cases(source)) == reference
 
     books = audit(arrived, dispute.rng, RULES_LATEST)

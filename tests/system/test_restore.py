@@ -13,7 +13,7 @@ from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import OVERDUE_S, EpochTracker
 from gateway.forwarding.sender import Sender
 from gateway.forwarding.settlement import DeviceLogs
-from gateway.settlement.app import run_settlement
+from gateway.settlement.app import ServiceEvents, run_settlement
 from gateway.settlement.backups import back_up
 from gateway.settlement_api import SuccessionRefused, SuccessionRequest
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
@@ -48,8 +48,12 @@ class Site:
 
     @asynccontextmanager
     async def serving(self, home=None, **options):
+        async def run(task_status):
+            events = ServiceEvents(on_active=task_status.started)
+            await run_settlement(home or self.home, "127.0.0.1", 0, events, **options)
+
         async with trio.open_nursery() as nursery:
-            port = await nursery.start(partial(run_settlement, home or self.home, "127.0.0.1", 0, **options))
+            port = await nursery.start(run)
             await self.connect(port)
             yield port
             await self.client.close()

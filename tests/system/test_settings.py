@@ -150,7 +150,7 @@ def test_every_option_of_every_program_can_be_set_in_the_file() -> None:
         options = {parameter.name for parameter in command.params} - NOT_SETTINGS
         assert options <= known, f"{' '.join(path)}: {options - known} cannot be set"
         used |= options
-    assert used == known
+    assert known - used == {"ledger"}  # No flag, because every command must find the same ledger.
 
 
 def test_every_example_of_the_help_can_be_typed_as_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -56,7 +56,7 @@ class ConnectionGuard:
         return fatal is None
 
     def _report_errors(self, group: BaseExceptionGroup[BaseException]) -> None:
-        for error in _flatten(group):
+        for error in flatten_errors(group):
             match error:
                 case _ if isinstance(error, DISCONNECT_ERRORS):
                     pass
@@ -70,9 +70,9 @@ class ConnectionGuard:
                     )
 
 
-def _flatten(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
+def flatten_errors(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
-            yield from _flatten(error)
+            yield from flatten_errors(error)
         else:
             yield error

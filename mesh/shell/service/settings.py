@@ -88,6 +88,7 @@ SETTING_SPECS: Final = (
     SettingSpec("printer", "printer", SettingType.TEXT, "address or device file of the receipt printer"),
     SettingSpec("phones", "phones", SettingType.ADDRESS, "address on which to serve the page for staff phones"),
     SettingSpec("shop", "shop_port", SettingType.TEXT, "port of the settlement service's API for the online shop"),
+    SettingSpec("ledger", "ledger", SettingType.TEXT, "PostgreSQL address of the settlement service's ledger"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )

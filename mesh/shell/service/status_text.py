@@ -44,6 +44,9 @@ def _lines(status: StatusDocument) -> Iterator[str]:
 
 
 def _settlement(settlement: StatusDocument, *, running: bool) -> Iterator[str]:
+    if reason := settlement.get("standby"):
+        yield f"settlement service: running, but not active: {reason}"
+        return
     if running:
         yield f"settlement service: running, {_count(settlement['devices_connected'], 'device')} connected"
     else:

@@ -14,6 +14,7 @@ from gateway.selftest.prompts import OperatorAction, OperatorActionKind, Operato
 from gateway.selftest.scenarios import NoSales, SelftestResult, SelftestRunner, SelftestVerdict
 from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
+from gateway.settlement.file_store import FileStore
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import ProductStock
 from mesh.core.currency import currency_of
@@ -200,12 +201,12 @@ def test_missing_prerequisites_are_reported_with_commands(tmp_path):
     office, bar, target = (
         Office(venue),
         Register(venue, "Bar 'À'"),
-        preconditions.SelftestLedger(tmp_path / "books.db", venue.root),
+        preconditions.SelftestLedger(FileStore(tmp_path, venue.root)),
     )
 
     def receive(*logs: Office | Register) -> None:
         writers = [log for item in logs for log in (item.logs if isinstance(item, Register) else [item.log])]
-        with closing(SqliteLedger(target.path, venue.root)) as ledger:
+        with closing(SqliteLedger(target.store.path, venue.root)) as ledger:
             ledger.accept(offered(writers))
 
     def missing() -> list[bytes]:

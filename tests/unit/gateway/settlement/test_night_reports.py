@@ -12,7 +12,7 @@ import trio
 
 from gateway.settlement import checkpoint
 from gateway.settlement.checkpoint import VIEWS_FILE, keep_checkpoint, refresh_checkpoint
-from gateway.settlement.contacts import CONTACTS_FILE, ContactLog, read_contacts
+from gateway.settlement.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.holdings import LedgerHoldings
 from gateway.settlement.show import format_ledger
@@ -139,16 +139,16 @@ def test_idle_devices_are_told_from_dead_ones(event):
 
 
 async def test_contacts_are_saved_in_the_background_and_survive_a_restart(tmp_path, autojump_clock):
-    contacts = ContactLog(tmp_path, iter((1000, 2000)).__next__)
+    contacts = ContactLog({}, iter((1000, 2000)).__next__)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(contacts.keep_saved)
+        nursery.start_soon(keep_contacts_saved, tmp_path, contacts)
         contacts.record(7)
         assert read_contacts(tmp_path) == {}
         await trio.sleep(3)
         await trio.to_thread.run_sync(eventually, lambda: read_contacts(tmp_path) == {7: 1000})
         contacts.record(8)
         nursery.cancel_scope.cancel()
-    assert ContactLog(tmp_path, int).last_ms == {7: 1000, 8: 2000}
+    assert read_contacts(tmp_path) == {7: 1000, 8: 2000}
     for damage in ("", "[1]", '{"x": 1}', '{"7": "soon"}'):
         (tmp_path / CONTACTS_FILE).write_text(damage)
         assert read_contacts(tmp_path) == {}

@@ -1,0 +1,32 @@
+"""A ledger as a `mesh.views.wristbands.cases.CaseSource`. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.logs import LedgerLogs
+from gateway.settlement.rows import LedgerRows
+from mesh.core.chain import Genesis
+from mesh.core.entry import Entry, decode_entry
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.wristbands.account import WristbandAccount
+
+
+class LedgerCases:
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
+        self._rows, self._accounts = rows, accounts
+        self.root, self.document = logs.root, logs.document.document
+        self._geneses = {log.number: log.genesis for log in logs.by_id.values()}
+
+    def disputed_wristbands(self) -> Iterable[bytes]:
+        return self._rows.cards_in_conflict(ENTRY_SEQ_MAX)
+
+    def account(self, card: bytes) -> WristbandAccount:
+        return self._accounts.account(card)
+
+    def genesis(self, log: int) -> Genesis:
+        return self._geneses[log]
+
+    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
+        return (decode_entry(data) for _, data in self._rows.entries(log, seq, seq))

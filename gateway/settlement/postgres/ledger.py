@@ -1,0 +1,43 @@
+"""Loads a venue's ledger from PostgreSQL for writing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.settlement.database import BACKUP_EPOCH
+from gateway.settlement.postgres.rows import PostgresRows
+from gateway.settlement.postgres.transactions import WriterSession
+from gateway.settlement.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.rows import RulesRow
+from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import VenueRoot
+from mesh.errors import LocalError
+
+_RESTORED: Final = "SELECT 1 FROM {schema}.store WHERE relation <> tableoid"
+
+
+def load_ledger(
+    session: WriterSession,
+    root: VenueRoot,
+    *,
+    new_epoch: bool = False,
+    progress: Callable[[str], None] = lambda message: None,
+) -> VenueLedger:
+    """Load the ledger that `session` has claimed, and rebuild it if it was posted under older rules.
+
+    A new epoch begins if `new_epoch` is set, or if the schema was restored from a dump.
+    """
+    rows = PostgresRows(session)
+    if any(rules.number > POSTING_RULES_VERSION for rules in rows.held(RulesRow)):
+        # Otherwise an old standby and an upgraded one would rebuild the ledger at every takeover.
+        raise LocalError(
+            f"a newer version of tapmesh has posted the ledger in {session.database}. Nothing was changed: upgrade "
+            f"tapmesh on this machine"
+        )
+    if new_epoch or rows.epoch == BACKUP_EPOCH or session.execute(_RESTORED):
+        rows.begin_epoch()
+    ledger = VenueLedger(rows, root)
+    if ledger.needs_rebuild:
+        ledger.book_anew(progress)
+    return ledger

@@ -1,0 +1,61 @@
+"""Creates a venue's schema, and checks that an existing one is this venue's and of this version."""
+
+from __future__ import annotations
+
+import secrets
+from importlib.resources import files
+from typing import Final
+
+from gateway.settlement.database import WrongVenue
+from gateway.settlement.postgres.connection import Session
+from gateway.settlement.rows import LedgerDamaged
+from mesh.core.acknowledgement import STORE_EPOCH_BYTES
+from mesh.errors import LocalError
+
+SCHEMA_VERSION: Final = 1
+_BEGIN: Final = """
+BEGIN ISOLATION LEVEL READ COMMITTED;
+SET LOCAL lock_timeout = '5s'; SET LOCAL idle_in_transaction_session_timeout = '5s';
+SELECT pg_advisory_xact_lock(hashtext('{schema}'))
+"""
+
+
+def has_ledger(session: Session) -> bool:
+    """Return whether the venue's ledger exists. Raise if its schema holds anything else."""
+    database = session.database
+    tables = {name for (name,) in session.execute("SELECT tablename FROM pg_tables WHERE schemaname = '{schema}'")}
+    if not tables:
+        return False
+    where = f"the schema {database.schema} of {database}"
+    stores = session.execute("SELECT version, venue_id FROM {schema}.store") if "store" in tables else []
+    if len(stores) != 1:
+        raise LedgerDamaged(f"{where} is not a complete ledger; it was left as it is")
+    ((version, venue_id),) = stores
+    if version != SCHEMA_VERSION:
+        raise LedgerDamaged(f"{where} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
+    if venue_id != database.venue_id:
+        raise WrongVenue(f"{where} is the ledger of another venue; nothing was changed. Use another database")
+    return True
+
+
+def create_ledger(session: Session) -> None:
+    """Create an empty ledger unless the venue has one. Several processes may try at once."""
+    if has_ledger(session):
+        return
+    ((encoding,),) = session.execute("SHOW server_encoding")
+    if encoding not in {"UTF8", "SQL_ASCII"}:
+        raise LocalError(
+            f"{session.database} has the encoding {encoding}, which cannot store every name. Nothing was changed: "
+            f"create the database with ENCODING 'UTF8'"
+        )
+    session.execute(_BEGIN)
+    if not has_ledger(session):
+        # IF NOT EXISTS would need the privilege to create schemas even if an administrator has created this one.
+        if not session.execute("SELECT 1 FROM pg_namespace WHERE nspname = '{schema}'"):
+            session.execute("CREATE SCHEMA {schema}")
+        session.execute(files(__package__).joinpath("schema.sql").read_text(encoding="utf-8"))
+        session.execute(
+            "INSERT INTO {schema}.store VALUES (%s, %s, %s, '{schema}.store'::regclass)",
+            (SCHEMA_VERSION, session.database.venue_id, secrets.token_bytes(STORE_EPOCH_BYTES)),
+        )
+    session.commit()

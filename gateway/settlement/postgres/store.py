@@ -1,0 +1,118 @@
+"""A device directory whose ledger is in PostgreSQL."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from gateway.settlement.contacts import ContactLog, decode_contacts, encode_contacts
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.postgres.connection import VenueDatabase
+from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
+from gateway.settlement.postgres.ledger import load_ledger
+from gateway.settlement.postgres.rows import PostgresRows
+from gateway.settlement.postgres.schema import has_ledger
+from gateway.settlement.postgres.transactions import Snapshot, WriterSession
+from gateway.settlement.postgres.transfer import export_ledger
+from gateway.settlement.rows import LedgerRows, LedgerUnavailable
+from gateway.settlement.store import ActiveLedger
+from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import VenueRoot
+from mesh.errors import LocalError
+
+SETTLEMENT_LEASE: Final = "settlement"
+
+
+class PostgresStore:
+    """Implements :class:`gateway.settlement.store.LedgerStore`."""
+
+    def __init__(self, directory: Path, root: VenueRoot, address: str) -> None:
+        self.directory, self.root = directory, root
+        self.database = VenueDatabase(address, root.venue_id)
+        self._lease = Lease(self.database, SETTLEMENT_LEASE)
+
+    def __str__(self) -> str:
+        return f"the schema {self.database.schema} of {self.database}"
+
+    def exists(self) -> bool:
+        with closing(Snapshot(self.database)) as snapshot:
+            return has_ledger(snapshot)
+
+    def warning(self) -> str | None:
+        return None
+
+    @contextmanager
+    def snapshot(self) -> Iterator[Snapshot]:
+        with closing(Snapshot(self.database)) as snapshot:
+            if not has_ledger(snapshot):
+                raise LocalError(f"there is no ledger in {self}: no settlement service has run there")
+            yield snapshot
+
+    @contextmanager
+    def read_rows(self) -> Iterator[LedgerRows]:
+        with self.snapshot() as snapshot:
+            yield PostgresRows(snapshot)
+
+    @contextmanager
+    def read(self) -> Iterator[VenueLedger]:
+        with self.read_rows() as rows:
+            yield VenueLedger(rows, self.root)
+
+    def contacts(self) -> dict[int, int]:
+        with self.snapshot() as snapshot:
+            return decode_contacts(read_details(snapshot, SETTLEMENT_LEASE))
+
+    def back_up(self, path: Path) -> int:
+        with self.snapshot() as snapshot:
+            return export_ledger(snapshot, path)
+
+    @asynccontextmanager
+    async def sole_writer(self, on_waiting: Callable[[str], None]) -> AsyncIterator[WriterSession]:
+        """Hold the lease during the block. Losing it closes the session, and raises `LedgerUnavailable`."""
+        try:
+            await self._lease.acquire(on_waiting)
+            with closing(WriterSession(self.database, self._lease.token)) as session:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._lease.keep)
+                    nursery.start_soon(_watch, session)
+                    yield session
+                    nursery.cancel_scope.cancel()
+        finally:
+            await self._lease.release()
+
+    @asynccontextmanager
+    async def write(
+        self, report: Callable[[str], None], on_waiting: Callable[[str], None], *, new_epoch: bool
+    ) -> AsyncIterator[ActiveLedger]:
+        async with self.sole_writer(on_waiting) as session:
+            contacts = ContactLog(decode_contacts(self._lease.details()))
+            self._lease.details = lambda: encode_contacts(contacts.last_ms)
+            await trio.to_thread.run_sync(session.claim)
+            ledger = await trio.to_thread.run_sync(
+                partial(load_ledger, session, self.root, new_epoch=new_epoch, progress=report)
+            )
+            self._require_migrated(ledger)
+            yield ActiveLedger(ledger, contacts, self._lease.check)
+
+    def _require_migrated(self, ledger: VenueLedger) -> None:
+        if not ledger.count_entries() and (self.directory / DATABASE_FILE).exists():
+            raise LocalError(
+                f"{self} is empty, but {self.directory / DATABASE_FILE} has this service's ledger. Nothing was "
+                f"started: move the ledger with 'tapmesh settlement migrate --dir {self.directory}'"
+            )
+
+
+async def _watch(session: WriterSession) -> None:
+    """Raise once the session is broken. If cancelled, close it, so that no thread waits for the server."""
+    try:
+        while True:
+            await trio.sleep(RENEW_S)
+            if session.is_broken:
+                raise LedgerUnavailable(f"the connection to {session.database} was lost")
+    finally:
+        session.close()

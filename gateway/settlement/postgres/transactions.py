@@ -1,0 +1,89 @@
+"""The two ways to use a ledger's schema: a consistent snapshot, and the fenced transactions of its only writer.
+
+The writer keeps part of the ledger in memory, so it must never write after another process has. Each transaction
+therefore begins with a compare-and-set on the `store` row. This holds whatever the clocks or the lease say, and also
+detects a database that was rolled back behind a connection pooler.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from gateway.settlement.postgres.connection import Session, VenueDatabase
+from gateway.settlement.rows import LedgerUnavailable
+from mesh.errors import StorageError, TapmeshError
+
+_NO_TIMEOUTS: Final = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0"
+"""Reports and rebuilds are long transactions, whatever limits the server sets by default."""
+_BEGIN_SNAPSHOT: Final = f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_NO_TIMEOUTS}"
+_BEGIN_WRITE: Final = f"""
+BEGIN ISOLATION LEVEL READ COMMITTED; {_NO_TIMEOUTS}; SET LOCAL lock_timeout = '10s';
+SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning
+"""
+_FENCE: Final = "UPDATE {schema}.store SET commits = commits + 1 WHERE writer = %s AND commits = %s RETURNING commits"
+_CLAIM: Final = "UPDATE {schema}.store SET writer = %s, commits = commits + 1 RETURNING commits"
+_DISCONNECT_WRITERS: Final = """
+SELECT pg_terminate_backend(pid) FROM pg_locks
+WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
+AND relation = '{schema}.store'::regclass AND mode = 'RowExclusiveLock' AND pid <> pg_backend_pid()
+"""
+
+
+class Snapshot(Session):
+    """A read-only session. Its statements all see the ledger as it was at the first one."""
+
+    def __init__(self, database: VenueDatabase) -> None:
+        super().__init__(database)
+        try:
+            self.execute(_BEGIN_SNAPSHOT)
+        except BaseException:
+            self.close()
+            raise
+
+
+class WriterSession(Session):
+    """The session of the process that writes the ledger. Call :meth:`claim` before reading anything."""
+
+    def __init__(self, database: VenueDatabase, writer: str) -> None:
+        """`writer` must differ from that of every other session, past or future."""
+        super().__init__(database)
+        self._writer = writer
+        self._commits = -1
+        self._is_in_transaction = False
+
+    def claim(self) -> None:
+        """Fence all earlier writers.
+
+        This commit waits for the synchronous standby, and with it every earlier one that is visible but unconfirmed.
+        """
+        self.execute(_DISCONNECT_WRITERS)  # A frozen writer would hold its locks for ever.
+        self.execute(_BEGIN_WRITE)
+        ((self._commits,),) = self.execute(_CLAIM, (self._writer,))
+        self.commit()
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Commit the block durably, or close the session and raise. A nested block is part of the outer one."""
+        if self._is_in_transaction:
+            yield
+            return
+        self._is_in_transaction = True
+        try:
+            self.execute(_BEGIN_WRITE)
+            if not self.execute(_FENCE, (self._writer, self._commits)):
+                raise LedgerUnavailable("another process has taken over the ledger, or the database was rolled back")
+            self._commits += 1
+            yield
+            self.commit()
+        except BaseException as error:
+            self.close()
+            if isinstance(error, TapmeshError) or not isinstance(error, Exception):
+                raise
+            raise StorageError(
+                f"the ledger could not be written ({error!r}). Nothing was acknowledged, and the gateways still hold "
+                f"every sale: start the service again, and report this error"
+            ) from error
+        finally:
+            self._is_in_transaction = False

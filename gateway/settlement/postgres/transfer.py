@@ -1,0 +1,73 @@
+"""Copies a ledger's tables between PostgreSQL and a SQLite file, for backups and migrations."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import apsw
+
+from gateway.settlement import database
+from gateway.settlement.backups import finish_backup, new_backup_file
+from gateway.settlement.postgres.connection import Row, Session
+from gateway.settlement.schema import create_missing_tables
+from mesh.errors import StorageError
+
+_TABLES: Final = (
+    "log log_size head entry set_aside revocation forked refused_fork question shop_order rules "
+    "tap abort claim sums line conflict taken"
+).split()
+_COLUMNS: Final = """
+SELECT attname::text, typname::text FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+WHERE attrelid = %s::text::regclass AND attnum > 0 ORDER BY attnum
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class _Table:
+    name: str
+    columns: str
+    types: tuple[str, ...]
+
+
+def export_ledger(snapshot: Session, path: Path) -> int:
+    """Write a backup to the new file `path`, in the format of a SQLite ledger's backup. Return its entry count."""
+    with new_backup_file(path) as partial, closing(database.open_database(partial, snapshot.database.venue_id)) as db:
+        db.execute("PRAGMA journal_mode=delete").fetchall()  # A write-ahead log would write every page twice.
+        with db:
+            create_missing_tables(db, read_only=False)
+            for table in _describe_tables(snapshot):
+                insert = f"INSERT INTO {table.name} ({table.columns}) VALUES ({', '.join('?' * len(table.types))})"
+                db.executemany(insert, snapshot.copy_out(table.name, table.types))
+        return finish_backup(db, f"the ledger in {snapshot.database}")
+
+
+def import_ledger(db: apsw.Connection, session: Session) -> None:
+    """Replace all rows and the epoch with those of a SQLite ledger, in the open transaction, and read them back."""
+    for table in _describe_tables(session):
+        session.execute(f"DELETE FROM {{schema}}.{table.name}")
+        session.copy_in(table.name, table.types, _read_table(db, table))
+        if _digest(_read_table(db, table)) != _digest(session.copy_out(table.name, table.types)):
+            raise StorageError(f"the copy of the table {table.name} differs from the original; nothing was changed")
+        session.execute(f"ANALYZE {{schema}}.{table.name}")
+    (epoch,) = database.select(db, "SELECT epoch FROM store")
+    session.execute("UPDATE {schema}.store SET epoch = %s, relation = tableoid", epoch)
+
+
+def _describe_tables(session: Session) -> Iterator[_Table]:
+    for name in _TABLES:
+        columns, types = zip(*session.execute(_COLUMNS, (f"{session.database.schema}.{name}",)), strict=True)
+        yield _Table(name, ", ".join(columns), types)
+
+
+def _read_table(db: apsw.Connection, table: _Table) -> Iterable[Row]:
+    return db.execute(f"SELECT {table.columns} FROM {table.name}")
+
+
+def _digest(rows: Iterable[Row]) -> int:
+    """Hash rows regardless of their order."""
+    return sum(int.from_bytes(hashlib.sha256(repr(row).encode()).digest()) for row in rows)

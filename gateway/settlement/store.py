@@ -1,0 +1,63 @@
+"""The interface to the place where a settlement service keeps its ledger. `opening` selects the implementation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from gateway.settlement.contacts import ContactLog
+from gateway.settlement.rows import LedgerRows
+from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import VenueRoot
+
+
+@dataclass(frozen=True, slots=True)
+class ActiveLedger:
+    """A ledger that this process alone writes."""
+
+    ledger: VenueLedger
+    contacts: ContactLog
+    check_lease: Callable[[], None] = lambda: None
+    """Raises `LedgerUnavailable` if another process may be the writer by now."""
+
+
+class LedgerStore(Protocol):
+    """A ledger's storage. Reading works while the service runs, and raises `LocalError` if there is no ledger."""
+
+    directory: Path
+    root: VenueRoot
+
+    def exists(self) -> bool: ...
+
+    def warning(self) -> str | None:
+        """Return why the ledger may lack its newest entries."""
+        ...
+
+    def read(self) -> AbstractContextManager[VenueLedger]:
+        """Open a consistent, read-only snapshot."""
+        ...
+
+    def read_rows(self) -> AbstractContextManager[LedgerRows]:
+        """Open a snapshot without loading its logs, which takes milliseconds."""
+        ...
+
+    def contacts(self) -> dict[int, int]:
+        """Return the Unix time in milliseconds of each forwarding device's last request, by serial number."""
+        ...
+
+    def back_up(self, path: Path) -> int:
+        """Write a snapshot to the new SQLite file `path`, and return its entry count."""
+        ...
+
+    def write(
+        self, report: Callable[[str], None], on_waiting: Callable[[str], None], *, new_epoch: bool
+    ) -> AbstractAsyncContextManager[ActiveLedger]:
+        """Wait until this process is the only writer, and open or create the ledger. Needs the directory's lock.
+
+        `report` receives messages for the operator from a worker thread, and `on_waiting` the reason for waiting. After
+        `LedgerUnavailable`, which may be in an exception group, the caller may try again.
+        """
+        ...
