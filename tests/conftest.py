@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import pytest
 from hypothesis import settings
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from tests.system.postgres import Server, postgres
 
 # Set in CI, where a missing prerequisite must fail the test instead of skipping it.
 SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"
@@ -67,3 +68,17 @@ def require_system() -> Callable[[bool, str], None]:
         unless_system(has=has, lacking=lacking)
 
     return check
+
+
+@pytest.fixture(scope="session")
+def shared_postgres(require_program: Callable[[str], str]) -> Iterator[Server]:
+    """One PostgreSQL server per worker. A test that stops or reconfigures its server must start its own."""
+    with postgres(require_program) as server:
+        yield server
+
+
+@pytest.fixture
+def database_address(shared_postgres: Server) -> Iterator[str]:
+    """The address of a new, empty database on the shared server."""
+    with shared_postgres.new_database() as address:
+        yield address

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import secrets
 import shutil
 import subprocess
 import tempfile
@@ -64,6 +65,16 @@ class Server:
         """Stop the server without a checkpoint, as in a crash."""
         if (self._data / "postmaster.pid").exists():
             self._run("pg_ctl", "stop", "--wait", "--silent", "--mode", "immediate")
+
+    @contextmanager
+    def new_database(self) -> Iterator[str]:
+        """Yield the address of an empty database, and drop it afterwards."""
+        name = f"test_{secrets.token_hex(8)}"
+        self.execute(f"CREATE DATABASE {name}")
+        try:
+            yield self.address(database=name)
+        finally:
+            self.execute(f"DROP DATABASE {name} WITH (FORCE)")
 
     @contextmanager
     def replica(self) -> Iterator[Replica]:
