@@ -121,6 +121,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.device }} has stopped contacting the settlement service"
+      - alert: TapmeshDatabaseReplicaLost
+        expr: tapmesh_database_replicas < max_over_time(tapmesh_database_replicas[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The ledger's database of {{ $labels.instance }} has lost a replica"
 
   - name: tapmesh-fiscal
     rules:

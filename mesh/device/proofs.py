@@ -37,15 +37,15 @@ class DoubleSpendProofs:
     def __init__(self, root: VenueRoot) -> None:
         self.taps: dict[tuple[bytes, bytes], SignedTap] = {}
         """The taps in those proofs, by (log id, tap id)."""
-        self.double_spends: set[tuple[bytes, bytes]] = set()
-        """What those proofs show: the wristband, and its record that was spent twice."""
+        self.wristbands: set[bytes] = set()
+        """The wristbands that those proofs are about."""
         self._root = root
         self._digests: set[bytes] = set()
 
     def remember(self, proof: DoubleSpendProof) -> None:
         """Index a stored proof."""
         self._digests.add(hashlib.sha256(proof.data).digest())
-        self.double_spends.add((proof.card, proof.consumed))
+        self.wristbands.add(proof.card)
         for tap in proof.taps:
             self.taps[tap.entry.log_id, tap.tap.fact.tap_id] = (tap.genesis, tap.entry.data)
 

@@ -17,7 +17,9 @@ from mesh.shell.system.alerts import Alert
 
 ENTRIES: Final = Metric("tapmesh_entries", "Log entries stored on this device or in this ledger.")
 UNVERIFIED: Final = Metric("tapmesh_unverified_entries", "Stored entries whose signatures are not verified yet.")
-DOUBLE_SPENDS: Final = Metric("tapmesh_double_spends", "Known double spends of the venue, including resolved ones.")
+DOUBLE_SPENDS: Final = Metric(
+    "tapmesh_double_spends", "Wristbands with a proven double spend, including resolved cases."
+)
 WARNINGS: Final = Metric("tapmesh_warnings", "Warnings that 'tapmesh status' shows now, by their code.", ("code",))
 PEERS: Final = Metric("tapmesh_peers", "Devices linked to this one. Absent if the network is switched off.")
 REPLICATION_LAG: Final = Metric(
@@ -59,7 +61,7 @@ async def _collect_device(device: Device) -> list[Sample]:
     return [
         ENTRIES.sample(device.entries_held),
         UNVERIFIED.sample(device.verifier.pending),
-        DOUBLE_SPENDS.sample(len(device.prover.proofs.double_spends)),
+        DOUBLE_SPENDS.sample(len(device.prover.proofs.wristbands)),
         *warning_samples(current_alerts(device)),
     ]
 

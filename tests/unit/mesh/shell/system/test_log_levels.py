@@ -1,0 +1,34 @@
+import pytest
+
+from mesh.shell.system.log_format import LogFormat
+from mesh.shell.system.log_levels import Level, event_level, is_log_line
+
+
+@pytest.mark.parametrize(
+    ("event", "fields", "level"),
+    [
+        ("green", {}, "info"),
+        ("note", {}, "warning"),
+        ("note", {"level": Level.INFO}, "info"),
+        ("conflict", {}, "warning"),
+        ("revoked", {"own": False}, "warning"),
+        ("revoked", {"own": True}, "error"),
+        ("closed", {}, "info"),
+        ("closed", {"reason": "the disk failed"}, "error"),
+        ("warm", {"obstacle": None}, "info"),
+        ("warm", {"obstacle": "no venue configuration"}, "error"),
+        ("catch_up", {"stalled": False}, "info"),
+        ("catch_up", {"stalled": True}, "warning"),
+    ],
+)
+def test_level_follows_the_event_and_its_fields(event, fields, level):
+    assert event_level(event, fields) == level
+
+
+def test_replies_of_a_register_are_not_log_lines():
+    assert not is_log_line("green", "GREEN  sale") and not is_log_line("refused", "AMBER  unknown command")
+    assert is_log_line("refused", "the service refuses log 5f3a")
+
+
+def test_each_line_of_a_message_gets_the_prefix():
+    assert LogFormat.JOURNAL.apply("one\ntwo", Level.ERROR, is_log_line=False) == "<3>one\n<3>two"
