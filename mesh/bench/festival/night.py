@@ -65,23 +65,23 @@ async def measure_dashboard(directory: FestivalDirectory) -> Figures:
     async with open_programs(directory) as programs:
         reader = await programs.reader(DeviceName.BAR)
         await reader.first("ready")
-        without = await _sell(reader, directory)
+        without = await time_sales(reader, directory)
         dashboard = await programs.dashboard(DeviceName.BAR)
         versions: set[str] = set()
         async with trio.open_nursery() as nursery:
             await nursery.start(_poll, dashboard, versions)
-            with_dashboard = await _sell(reader, directory) + await _sell(reader, directory)
+            with_dashboard = await time_sales(reader, directory) + await time_sales(reader, directory)
             nursery.cancel_scope.cancel()
         usage = dashboard.usage()
         await dashboard.child.kill()
-        without += await _sell(reader, directory)
+        without += await time_sales(reader, directory)
     figures: Figures = {"taps": len(without), "reports": len(versions), "peak_mb": usage.peak_mb}
     for name, taps in (("without", without), ("with", with_dashboard)):
         figures |= {f"{name}_{quantile}_ms": value for quantile, value in quantiles_ms(taps, "total").items()}
     return figures
 
 
-async def _sell(reader: Reader, directory: FestivalDirectory) -> list[dict[str, float]]:
+async def time_sales(reader: Reader, directory: FestivalDirectory) -> list[dict[str, float]]:
     """Return the durations of some sales to valid wristbands, in microseconds by the reader's own stopwatch."""
     taps, count = [], max(_TAPS_MIN, directory.read_manifest().entries["SALE"] // _SALES_PER_TAP)
     for number in range(min(count, SAMPLE_COUNTS[Sample.VALID])):

@@ -134,8 +134,8 @@ class Programs:
         upstream = (await settlement.first("ready"))["address"]
         return await self._device(DeviceName.GATEWAY, "gateway", "--upstream", upstream, *options)
 
-    async def settlement(self) -> Program:
-        return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT)
+    async def settlement(self, *options: str) -> Program:
+        return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT, *options)
 
     async def dashboard(self, name: DeviceName) -> Program:
         started_at, path = trio.current_time(), str(self.directory.device(name))

@@ -15,6 +15,7 @@ import trio
 from mesh.bench.festival import startup
 from mesh.bench.festival.generator import generate_festival
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.metrics import measure_metrics
 from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
 from mesh.bench.festival.reports import measure_reports
@@ -35,6 +36,7 @@ _WITH_PROGRAMS: Final[dict[Row, tuple[Callable[[FestivalDirectory], Awaitable[Fi
     Row.PHONE: (measure_phone, (DeviceName.BAR,)),
     Row.NIGHT: (measure_night, (DeviceName.BAR, DeviceName.SETTLEMENT)),
     Row.DASHBOARD: (measure_dashboard, (DeviceName.BAR,)),
+    Row.METRICS: (measure_metrics, (DeviceName.BAR, DeviceName.GATEWAY, DeviceName.SETTLEMENT)),
 }
 """The measurements that start programs, and the devices that each needs a copy of."""
 
@@ -83,7 +85,7 @@ class FestivalBenchmark:
         match row:
             case Row.FIRST_START:
                 return trio.run(startup.measure_first_start, self._stores())
-            case Row.RESTART | Row.GATEWAY | Row.SPARE | Row.PHONE | Row.NIGHT | Row.DASHBOARD:
+            case Row.RESTART | Row.GATEWAY | Row.SPARE | Row.PHONE | Row.NIGHT | Row.DASHBOARD | Row.METRICS:
                 measure, devices = _WITH_PROGRAMS[row]
                 with self._copy(*devices) as copy:
                     return trio.run(measure, copy)

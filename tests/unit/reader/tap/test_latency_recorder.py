@@ -167,3 +167,14 @@ async def test_stuck_tap_delays_other_tasks_for_a_bounded_time(priority, autojum
     for _ in range(5):
         await priority.yield_to_tap()
     assert trio.current_time() - began == YIELD_S_MAX
+
+
+def test_histograms_count_each_tap_once_whether_it_is_scraped_or_logged_first(clock, recorder):
+    record_tap(recorder, clock)
+    recorder.histograms()
+    record_tap(recorder, clock)
+    record_tap(recorder, clock, Measure.REFUSED)
+    recorder.take()
+    approved, declined = recorder.histograms()[Measure.TOTAL], recorder.histograms()[Measure.REFUSED]
+    assert (approved.cumulative_counts()[:2], approved.sum) == ([0, 2], 0.1)
+    assert declined.cumulative_counts()[-1] == 1
