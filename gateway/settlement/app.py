@@ -16,6 +16,7 @@ import trio
 
 from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
+from gateway.settlement.metrics import SettlementMetrics
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.rows import LedgerUnavailable
 from gateway.settlement.server import listen, require_settlement, serve
@@ -26,6 +27,7 @@ from gateway.settlement.status import serve_status
 from gateway.settlement.store import ActiveLedger, LedgerStore
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.lock import lock_directory
 
@@ -53,11 +55,15 @@ async def run_settlement(
     *,
     new_epoch: bool = False,
     shop: ShopListener | None = None,
+    monitor: Monitor | None = None,
 ) -> None:
     """Serve until cancelled. `shop` enables the online shop API."""
     identity = load_identity(directory)
     require_settlement(identity)
     store = locate_ledger(directory, identity.root)
+    monitor = monitor or Monitor()
+    metrics = SettlementMetrics(monitor, events.state, identity.certificate, store.kind)
+    store.add_collectors(monitor)
     with lock_directory(directory):
         listeners = await listen(host, port)
         shop_listeners: list[trio.SocketListener] = []
@@ -66,7 +72,7 @@ async def run_settlement(
             shop_listeners = [] if shop is None else await shop.listen()
             async with trio.open_nursery() as nursery:
                 await nursery.start(serve_status, events.state, identity, events.report)
-                await _Process(identity, store, events, listeners, shop_listeners, shop_secrets).run(new_epoch)
+                await _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets).run(new_epoch)
         finally:
             for listener in (*listeners, *shop_listeners):
                 listener.socket.close()
@@ -77,6 +83,7 @@ class _Process:
     identity: Identity
     store: LedgerStore
     events: ServiceEvents
+    metrics: SettlementMetrics
     listeners: Sequence[trio.SocketListener]
     shop_listeners: Sequence[trio.SocketListener]
     shop_secrets: list[bytes]
@@ -105,6 +112,10 @@ class _Process:
     def _report_from_thread(self, text: str) -> None:
         trio.from_thread.run_sync(self.events.report, text)
 
+    def _on_upload(self, upload: UploadSummary) -> None:
+        self.metrics.record_upload(upload)
+        self.events.on_upload(upload)
+
     def _stand_by(self, reason: str) -> None:
         if reason != self.events.state.standby_reason:
             self.events.state.standby_reason = reason
@@ -121,7 +132,7 @@ class _Process:
             identity.certificate,
             identity.signer,
             marks=FiscalAckStore(identity.directory, identity.root),
-            on_upload=events.on_upload,
+            on_upload=self._on_upload,
             check_lease=held.check_lease,
         )
         try:

@@ -29,8 +29,9 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import encode_csv
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType
+from mesh.shell.service.program import EndpointType, metrics_option
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
@@ -79,8 +80,16 @@ def settlement() -> None:
     help="Make gateways reconcile the entire ledger. Use after restoring from a disk copy; not needed for files "
     "created by 'settlement backup'.",
 )
+@metrics_option
 @_JSON
-def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore: bool, as_json: bool) -> None:
+def run(
+    directory: Path,
+    listen: Endpoint,
+    shop_port: int | None,
+    after_restore: bool,
+    metrics: Endpoint | None,
+    as_json: bool,
+) -> None:
     """Accept entries from gateways until stopped (Ctrl-C).
 
     The ledger is the file settlement.db, unless the setting ledger = "postgresql://..." names a database. Then a copy
@@ -124,8 +133,11 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
         events = ServiceEvents(note, on_upload, on_active, on_standby)
         shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-            async with trio.open_nursery() as nursery:
-                start = partial(run_settlement, new_epoch=after_restore, shop=shop)
+            async with (
+                open_monitor(metrics, "settlement", directory, output) as monitor,
+                trio.open_nursery() as nursery,
+            ):
+                start = partial(run_settlement, new_epoch=after_restore, shop=shop, monitor=monitor)
                 nursery.start_soon(start, directory, listen.host, listen.port, events)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -17,7 +16,7 @@ import trio
 
 from mesh.errors import LocalError
 from mesh.shell.service.notice_text import unix_ms
-from mesh.shell.system.files import read_file
+from mesh.shell.system.files import read_file, replace_advisory_file
 
 CONTACTS_FILE: Final = "contacts.json"
 _FILE_BYTES_MAX: Final = 4 * 2**20
@@ -64,7 +63,4 @@ async def keep_contacts_saved(directory: Path, contacts: ContactLog) -> NoReturn
 
 
 def _save(directory: Path, last_ms: dict[int, int]) -> None:
-    partial = directory / f".{CONTACTS_FILE}.partial"
-    with suppress(OSError):  # A full or failing disk shows at the ledger's next commit.
-        partial.write_text(json.dumps(encode_contacts(last_ms)))
-        partial.replace(directory / CONTACTS_FILE)
+    replace_advisory_file(directory / CONTACTS_FILE, json.dumps(encode_contacts(last_ms)).encode())

@@ -18,6 +18,7 @@ from gateway.settlement.sqlite_store import SqliteLedger, SqliteRows
 from gateway.settlement.store import ActiveLedger
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
+from mesh.shell.monitoring.monitor import Monitor
 
 MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
 """The name of the SQLite ledger after its move to PostgreSQL."""
@@ -26,9 +27,14 @@ MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
 class FileStore:
     """Implements :class:`gateway.settlement.store.LedgerStore`."""
 
+    kind = "sqlite"
+
     def __init__(self, directory: Path, root: VenueRoot) -> None:
         self.directory, self.root = directory, root
         self.path = directory / DATABASE_FILE
+
+    def add_collectors(self, monitor: Monitor) -> None:
+        """A file has no metrics of its own."""
 
     def exists(self) -> bool:
         return inspect_ledger_file(self.path) is not LedgerFileState.ABSENT

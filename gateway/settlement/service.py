@@ -18,6 +18,7 @@ Any unrevoked device of the venue may GET. Only gateways and readers may POST. E
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
@@ -65,6 +66,8 @@ class UploadSummary:
     known: int
     set_aside: int
     refused: tuple[str, ...]
+    commit_s: float = 0.0
+    """The time taken to post and commit it, without waiting for its turn."""
 
 
 class SettlementService:
@@ -170,12 +173,12 @@ class SettlementService:
             batches = api.decode_upload(request.body)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
-        results, revoked = await self._in_thread(lambda: (self._ledger.accept(batches), self._ledger.revoked_serials()))
+        results, revoked, commit_s = await self._in_thread(lambda: self._accept(batches))
         self._new_entries.set()
         newly_revoked, self.revoked = revoked - self.revoked, revoked
         if newly_revoked:
             self.on_revoked(newly_revoked)
-        self._on_upload(_summarise_upload(peer.name, results))
+        self._on_upload(_summarise_upload(peer.name, results, commit_s))
         accepted = [
             batch.log_id
             for batch, result in zip(batches, results, strict=True)
@@ -188,6 +191,12 @@ class SettlementService:
             CBOR,
             api.encode_upload_response(api.UploadResponse(self._ledger.epoch, tuple(results), acks)),
         )
+
+    def _accept(self, batches: Sequence[api.OfferedBatch]) -> tuple[list[api.BatchResult], frozenset[int], float]:
+        """Post the batches. Return their results, the revoked serial numbers, and the seconds taken."""
+        began = time.perf_counter()
+        results = self._ledger.accept(batches)
+        return results, self._ledger.revoked_serials(), time.perf_counter() - began
 
     async def _post_succession(self, request: Request) -> Response:
         try:
@@ -271,13 +280,14 @@ def revoked_message(peer: DeviceCertificate) -> str:
     )
 
 
-def _summarise_upload(sender: str, results: Sequence[api.BatchResult]) -> UploadSummary:
+def _summarise_upload(sender: str, results: Sequence[api.BatchResult], commit_s: float) -> UploadSummary:
     return UploadSummary(
         sender,
         stored=sum(result.stored for result in results),
         known=sum(result.known for result in results),
         set_aside=sum(result.set_aside for result in results),
         refused=tuple(result.sentence for result in results if result.code is api.BatchStatus.REFUSED),
+        commit_s=commit_s,
     )
 
 

@@ -79,10 +79,10 @@ def _list(contacts: Mapping[int, int]) -> Json:
 def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     totals = store.totals(scan=False)
     ledger: Json = {"epoch": store.epoch.hex(), **ledger_counts(totals), "balanced": totals.balanced}
-    return ledger, list(_alerts(store, certificate, balanced=totals.balanced))
+    return ledger, list(ledger_alerts(store, certificate, balanced=totals.balanced))
 
 
-def _alerts(store: VenueLedger, certificate: DeviceCertificate, *, balanced: bool) -> Iterator[Alert]:
+def ledger_alerts(store: VenueLedger, certificate: DeviceCertificate, *, balanced: bool) -> Iterator[Alert]:
     yield from quota_alerts(store.quotas, store.revoked_serials())
     if not balanced:
         yield Alert("ledger", "the ledger does not balance", "run 'tapmesh settlement verify'", blocking=True)

@@ -12,6 +12,7 @@ from gateway.settlement.contacts import ContactLog
 from gateway.settlement.rows import LedgerRows
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
+from mesh.shell.monitoring.monitor import Monitor
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +30,12 @@ class LedgerStore(Protocol):
 
     directory: Path
     root: VenueRoot
+    kind: str
+    """``sqlite`` or ``postgresql``."""
+
+    def add_collectors(self, monitor: Monitor) -> None:
+        """Register the metrics of the storage itself, if it has any."""
+        ...
 
     def exists(self) -> bool: ...
 

@@ -240,11 +240,19 @@ class VenueLedger:
     def totals(self, *, scan: bool = True) -> results.LedgerTotals:
         """Without `scan`, trust the logs' own counts of entries instead of reading most of the file."""
         entries, taps, wristbands = self._rows.count() if scan else (self.count_entries(), *self._rows.count_taps())
-        logs = self._logs.by_id.values()
-        unverified = sum(max(0, h.position.seq + 1 - h.verified_up_to) for log in logs for h in log.heads)
+        verified = max(0, entries - self.count_unverified())
         return results.LedgerTotals(
-            len(logs), entries, taps, wristbands, max(0, entries - unverified), self._accounts.accounts()
+            len(self._logs.by_id), entries, taps, wristbands, verified, self._accounts.accounts()
         )
+
+    def count_unverified(self) -> int:
+        """Count the entries whose signatures are not verified yet, without reading the disk."""
+        heads = (head for log in self._logs.by_id.values() for head in log.heads)
+        return sum(max(0, head.position.seq + 1 - head.verified_up_to) for head in heads)
+
+    def count_double_spent(self, limit: int) -> int:
+        """Count the wristbands with a double spend, up to `limit`, without reading their taps."""
+        return len(self._rows.cards_in_conflict(limit))
 
     def set_aside(self, limit: int) -> list[results.QuarantinedEntry]:
         """Return up to `limit` quarantined entries, sorted by log id and seq."""

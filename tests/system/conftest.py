@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
@@ -30,3 +31,15 @@ def programs(place: Lan) -> Iterator[ExitStack]:
     """An exit stack that is closed before the LAN."""
     with ExitStack() as stack:
         yield stack
+
+
+@pytest.fixture
+def lint_metrics(require_program):
+    """Return a function that fails unless `promtool check metrics` accepts a scrape."""
+
+    def check(scrape):
+        command = [require_program("promtool"), "check", "metrics"]
+        result = subprocess.run(command, input=scrape.text, capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
+
+    return check

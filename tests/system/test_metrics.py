@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -32,23 +31,11 @@ from tests.system.processes import Enrolled, aborts, own_venue, stop
 from tests.system.shop import Bar, reserved_port
 
 
-@pytest.fixture
-def lint(require_program):
-    """Return a function that fails unless `promtool check metrics` accepts a scrape."""
-
-    def check(scrape):
-        command = [require_program("promtool"), "check", "metrics"]
-        result = subprocess.run(command, input=scrape.text, capture_output=True, text=True, check=False)
-        assert result.returncode == 0, result.stdout + result.stderr
-
-    return check
-
-
 def start_gateway(bar, upstream):
     return Program(GATEWAY, "run", "--dir", bar.directory, *LOCAL_OPTIONS, METRICS, "--upstream", upstream)
 
 
-def test_node_reports_peers_unreplicated_entries_and_double_spends(tmp_path, lint):
+def test_node_reports_peers_unreplicated_entries_and_double_spends(tmp_path, lint_metrics):
     venue = own_venue()
     name = 'Bar "A" \\ 東京'
     bar_a, bar_b = Enrolled(venue, tmp_path, name, Role.READER, Role.TILL), Enrolled(venue, tmp_path, "B", Role.READER)
@@ -72,7 +59,7 @@ def test_node_reports_peers_unreplicated_entries_and_double_spends(tmp_path, lin
             linked = until_metric(a, "tapmesh_unreplicated_entries", 0)
         assert linked.value("tapmesh_peers") == 1 and linked.value("tapmesh_unreplicated_age_seconds") == 0
         assert linked.value("tapmesh_replication_lag_entries", direction="inbound") == 0
-        lint(linked)
+        lint_metrics(linked)
         stop([a])
     with bar_a.node(METRICS, "--no-mdns") as a:
         a.until("ready")
@@ -89,7 +76,7 @@ def test_port_is_a_setting_and_a_taken_one_is_named(tmp_path):
     assert f"cannot serve metrics on {address} (Address already in use); nothing was started" in refused.stderr
 
 
-def test_gateway_backlog_keeps_its_age_across_a_restart_and_clears_when_the_service_returns(tmp_path, lint):
+def test_gateway_backlog_keeps_its_age_across_a_restart_and_clears_when_the_service_returns(tmp_path, lint_metrics):
     venue = own_venue()
     bar, service = Bar(venue, tmp_path), Enrolled(venue, tmp_path, "Ledger", Role.SETTLEMENT)
     bar.open_event()
@@ -109,7 +96,7 @@ def test_gateway_backlog_keeps_its_age_across_a_restart_and_clears_when_the_serv
             up = until_metric(gateway, "tapmesh_backlog_entries", 0)
         assert up.value("tapmesh_backlog_age_seconds") == up.value("tapmesh_refused_logs") == 0
         assert up.value("tapmesh_upstream_up") == 1 and up.value("tapmesh_forwarded_total") >= 6
-        lint(up)
+        lint_metrics(up)
 
 
 @pytest.mark.full
@@ -136,7 +123,7 @@ class RejectsVoids(BaseHTTPRequestHandler):
         pass
 
 
-def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_token(tmp_path, lint):
+def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_token(tmp_path, lint_metrics):
     bar = Bar(own_venue(), tmp_path)
     bar.open_event()
     bar.sell(bands=1, sales=2)
@@ -148,10 +135,10 @@ def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_toke
             scrape = until_metric(gateway, "tapmesh_backlog_entries", 0)
         backend.shutdown()
     assert scrape.value("tapmesh_warnings", code="dead_letters") == 1 and "s3cret" not in scrape.text
-    lint(scrape)
+    lint_metrics(scrape)
 
 
-def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path, stack, lint):
+def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path, stack, lint_metrics):
     office = create_office(tmp_path / "office")
     reader = Reader(enrol(office, "Bar A", "reader", "till"), stack)
     program = reader.start(METRICS)
@@ -165,7 +152,7 @@ def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path
     assert scrape.value("tapmesh_tap_duration_seconds_sum", result="approved") > 0
     assert scrape.value("tapmesh_tap_duration_seconds_bucket", result="approved", le="0.2") is not None
     assert scrape.value("tapmesh_info", program="reader") == 1
-    lint(scrape)
+    lint_metrics(scrape)
     run_ok(VENUE, "revoke", "Bar A", "--venue", office)
     load_bootstrap_bundle(office, reader.directory)
     assert fetch(program, "/readyz") == (503, "this device was revoked\n")
@@ -180,7 +167,7 @@ def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path
         ("stall", ("open", "{new}", "--name", "Marie", "--screen", "0", "--no-browser", "--json")),
     ],
 )
-def test_other_programs_serve_the_port(tmp_path, lint, name, arguments):
+def test_other_programs_serve_the_port(tmp_path, lint_metrics, name, arguments):
     device = Enrolled(own_venue(), tmp_path, "Runner", Role.COURIER).directory
     words = [word.format(device=device, new=tmp_path / "new") for word in arguments]
     with Program(TAPMESH, name, *words, METRICS) as program:
@@ -191,4 +178,4 @@ def test_other_programs_serve_the_port(tmp_path, lint, name, arguments):
     assert scrape.value("tapmesh_info", program=name) == 1
     assert (scrape.value("tapmesh_peers") is not None) == (name == "courier")
     assert all(sample.value for sample in scrape.samples if sample.name == "tapmesh_collector_success")
-    lint(scrape)
+    lint_metrics(scrape)

@@ -15,6 +15,7 @@ from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
 from gateway.settlement.postgres.ledger import load_ledger
+from gateway.settlement.postgres.metrics import ReplicationCollector
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import Snapshot, WriterSession
@@ -24,12 +25,15 @@ from gateway.settlement.store import ActiveLedger
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
+from mesh.shell.monitoring.monitor import Monitor
 
 SETTLEMENT_LEASE: Final = "settlement"
 
 
 class PostgresStore:
     """Implements :class:`gateway.settlement.store.LedgerStore`."""
+
+    kind = "postgresql"
 
     def __init__(self, directory: Path, root: VenueRoot, address: str) -> None:
         self.directory, self.root = directory, root
@@ -38,6 +42,9 @@ class PostgresStore:
 
     def __str__(self) -> str:
         return f"the schema {self.database.schema} of {self.database}"
+
+    def add_collectors(self, monitor: Monitor) -> None:
+        monitor.add_collector("database", ReplicationCollector(self.database).collect)
 
     def exists(self) -> bool:
         with closing(Snapshot(self.database)) as snapshot:

@@ -65,9 +65,7 @@ LINES: Final = (
     Line(Row.DASHBOARD, "  with the reader's dashboard open", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "the same"),
     Line(Row.METRICS, "tap with the metrics port, p50 / p99", "{without_p50_ms:.1f} / {without_p99_ms:.1f} ms"),
     Line(Row.METRICS, "  scraped twice a second", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "the same"),
-    Line(
-        Row.METRICS, "scrape: reader, gateway, settlement", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"
-    ),
+    Line(Row.METRICS, "scrape: reader, gateway, service", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.51 or more"),
     Line(Row.TAP, "our share of a tap, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "2.5 / 13 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "2.5 / 13 ms"),

@@ -40,6 +40,8 @@ def event_level(event: str, fields: Mapping[str, object]) -> Level:
             return Level.ERROR
         case "catch_up", {"stalled": True}:
             return Level.WARNING
+        case "standby", {"reason": str(reason)} if not reason.endswith(" is active"):
+            return Level.WARNING  # Waiting for the database, and not for another process.
         case _:
             return LOG_EVENTS.get(event, Level.INFO)
 

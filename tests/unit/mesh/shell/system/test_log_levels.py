@@ -10,6 +10,8 @@ from mesh.shell.system.log_levels import Level, event_level, is_log_line
         ("green", {}, "info"),
         ("note", {}, "warning"),
         ("note", {"level": Level.INFO}, "info"),
+        ("standby", {"reason": "process 7 on ledger-1 is active"}, "info"),
+        ("standby", {"reason": "the connection was lost"}, "warning"),
         ("conflict", {}, "warning"),
         ("revoked", {"own": False}, "warning"),
         ("revoked", {"own": True}, "error"),

@@ -1,0 +1,35 @@
+"""The replication of the ledger's database, read on a connection that opens at the first scrape."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from gateway.settlement.postgres.connection import Session, VenueDatabase
+from mesh.shell.monitoring.samples import Metric, Sample
+
+REPLICAS: Final = Metric("tapmesh_database_replicas", "Replication connections of the ledger's database server.")
+SYNCHRONOUS_REPLICAS: Final = Metric("tapmesh_database_synchronous_replicas", "Replicas that commits wait for.")
+REPLICATION_LAG: Final = Metric("tapmesh_database_replication_lag_seconds", "The largest replay lag of any replica.")
+
+_TIMEOUT_S: Final = 10.0
+_REPLICATION: Final = """
+SELECT pg_has_role('pg_read_all_stats', 'USAGE'), count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')),
+    coalesce(extract(epoch FROM max(replay_lag)), 0)::float8
+FROM pg_stat_replication
+"""
+
+
+class ReplicationCollector:
+    def __init__(self, database: VenueDatabase) -> None:
+        self._session = Session(database)
+
+    async def collect(self) -> list[Sample]:
+        """Return the samples. Without `pg_read_all_stats`, a role sees the replicas but not their state."""
+        if self._session.is_broken:
+            self._session.close()
+            self._session = Session(self._session.database)
+        rows = await self._session.run(partial(self._session.execute, _REPLICATION), _TIMEOUT_S)
+        ((sees_state, replicas, synchronous, lag_s),) = rows
+        state = [SYNCHRONOUS_REPLICAS.sample(synchronous), REPLICATION_LAG.sample(lag_s)] if sees_state else []
+        return [REPLICAS.sample(replicas), *state]
