@@ -201,7 +201,7 @@ ACKS_PER_RESPONSE_MAX: Final = 256
 SETTLEMENT_CONNECTIONS_MAX: Final = 64
 """Unused; kept for programs that import it. The service limits requests (gateway.settlement.admission)."""
 SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX: Final = 4
-"""A gateway needs one. A connection over the limit evicts the device's oldest."""
+"""The capacity of each device's `ConnectionLimit`. A gateway needs one connection."""
 HTTP_SILENCE_S_MAX: Final = 30.0
 """A request or response without progress for this long is aborted. Slow transfers continue."""
 HTTP_REQUEST_S_MAX: Final = 60.0
@@ -300,7 +300,7 @@ PARCELS_PER_PHONE_MAX: Final = 4096
 PHONES_INVENTORY_BYTES_MAX: Final = 512 * 1024
 """A parcel in an envelope, with a key box for each device."""
 PHONES_CONNECTIONS_MAX: Final = 64
-"""The next connection evicts the oldest."""
+"""The capacity of a `ConnectionLimit`."""
 CARRIED_INTERVAL_S: Final = 10.0
 """Minimum interval between CARRIED entries."""
 CARRIED_LOGS_MAX: Final = 512
@@ -317,7 +317,7 @@ SCREEN_NUMBER_DIGITS_MAX: Final = 15
 SCREEN_VIEWERS_MAX: Final = 8
 """Pages connected to a reader. The next one evicts the oldest."""
 SCREEN_UNAUTHENTICATED_MAX: Final = 16
-"""Connections that have not presented the key. The next one evicts the oldest."""
+"""Connections that have not presented the key: the capacity of a `ConnectionLimit`."""
 SCREEN_TABLETS_MAX: Final = 16
 """Paired tablets. One must be removed before another can be paired."""
 SCREEN_INVITED_S_MAX: Final = 300.0
@@ -327,7 +327,7 @@ SCREEN_REQUEST_S_MAX: Final = 5.0
 SCREEN_SEND_S_MAX: Final = 10.0
 """A page that does not read its updates for this long is disconnected."""
 DASHBOARD_CONNECTIONS_MAX: Final = 128
-"""Browser connections to `tapmesh dashboard`. The next one evicts the oldest."""
+"""Browser connections to `tapmesh dashboard`: the capacity of a `ConnectionLimit`."""
 
 # --- Joining by code ----------------------------------------------------------------------------------------------
 JOIN_DEVICES_MAX: Final = 1024
@@ -412,8 +412,8 @@ CARD_TERMINAL_PAUSE_S: Final = 0.5
 """Silence after a complete field that marks the end of a response (`reader/bank_cards/caisse_ap.py`)."""
 
 # --- The online shop ----------------------------------------------------------------------------------------------
-SHOP_CONNECTIONS_MAX: Final = 32
-"""The next connection evicts the oldest."""
+SHOP_CONNECTIONS_MAX: Final = 1024
+"""The capacity of a `ConnectionLimit`. A reverse proxy opens a connection for each request of a rush."""
 SHOP_REQUEST_BYTES_MAX: Final = 4096
 SHOP_ORDER_ID_CHARS_MAX: Final = 64
 SHOP_ORDERS_MAX: Final = 200_000

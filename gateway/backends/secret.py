@@ -1,13 +1,13 @@
 """Webhook secrets and signatures, following Standard Webhooks 1.0.
 
-Secrets are stored in a private file, one per line. Requests are signed with each, which allows rotation without
+Secrets are stored in a file, one per line. Requests are signed with each, which allows rotation without
 rejected requests. Gateways can share a secret by sharing the file.
 """
 
 from __future__ import annotations
 
-import binascii
 import hmac
+import os
 import secrets
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
@@ -16,13 +16,12 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.shell.system.files import AlreadyExists, read_private_file, write_new_file
+from mesh.shell.system.files import AlreadyExists, read_secret_lines, write_new_file
 
 SECRET_FILE: Final = "webhook-secret"
 _PREFIX: Final = "whsec_"
 _SECRET_BYTES: Final = 32
 _BYTES_ALLOWED: Final = range(24, 65)
-_FILE_BYTES_MAX: Final = 4096
 
 
 class BadSecret(LocalError):
@@ -32,13 +31,17 @@ class BadSecret(LocalError):
 def read_secrets(directory: Path) -> list[bytes]:
     """Return the device's secrets, generating one if the file does not exist."""
     path = directory / SECRET_FILE
-    if not path.exists():
+    if not os.path.lexists(path):
         with suppress(AlreadyExists):  # Another process created it first.
             write_new_file(path, f"{format_secret(secrets.token_bytes(_SECRET_BYTES))}\n".encode(), private=True)
-    data = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the secret for backends")
-    lines = data.decode("utf-8", "replace").split()
+    return read_signing_keys(path)
+
+
+def read_signing_keys(path: Path) -> list[bytes]:
+    """Return the secrets in an existing file."""
+    lines = " ".join(read_secret_lines(path, meaning="the secret for backends")).split()
     if not lines:
-        raise BadSecret(f"{path} is empty: add a secret (whsec_...), or delete the file to generate a new one")
+        raise BadSecret(f"{path} is empty: add a secret (whsec_...). A deleted {SECRET_FILE} is generated again")
     return [_parse_secret(line, path) for line in lines]
 
 
@@ -55,7 +58,7 @@ def signature_header(keys: Sequence[bytes], message_id: str, timestamp: int, bod
 def _parse_secret(line: str, path: Path) -> bytes:
     try:
         secret = b64decode(line.removeprefix(_PREFIX), validate=True)
-    except binascii.Error:
+    except ValueError:
         secret = b""
     if not line.startswith(_PREFIX) or len(secret) not in _BYTES_ALLOWED:
         raise BadSecret(

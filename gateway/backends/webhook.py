@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import json
+from codecs import BOM_UTF8
 from collections.abc import Sequence
+from dataclasses import replace
 from email.utils import parsedate_to_datetime
 from hashlib import sha256
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-import trio
-
+from gateway.backends.credentials import read_credentials
 from gateway.backends.delivery import BackendResponse, DeliveryStatus, classify_status
 from gateway.backends.sale_event import AnyEvent, SaleEvent
 from gateway.backends.secret import read_secrets, signature_header
 from gateway.upstreams.addresses import WebAddress
-from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
+from gateway.upstreams.http_client import HttpClient
+from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.webhook_auth import WebhookAuth
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.redaction import redact, redact_address
@@ -39,7 +42,7 @@ class WebhookBackend:
     def __init__(self, address: WebAddress, directory: Path) -> None:
         self._address = address
         self._directory = directory
-        self._connection = KeepAliveConnection(address)
+        self._http = HttpClient(address.endpoint, address.tls_context(), body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
 
     async def deliver(
         self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
@@ -48,58 +51,53 @@ class WebhookBackend:
         body = encode_events(config, events, nonce)
         message_id = sha256(body).hexdigest()[:32]
         try:
-            signature = signature_header(read_secrets(self._directory), message_id, int(clock_s), body)
+            credentials = read_credentials(self._address.auth, self._directory)
+            keys = credentials.signing_keys or read_secrets(self._directory)
         except LocalError as error:
             return BackendResponse(DeliveryStatus.MISCONFIGURED, str(error))
         headers = {
             "content-type": JSON,
-            "user-agent": "tapmesh",
+            **credentials.headers,
             "webhook-id": message_id,
             "idempotency-key": f'"{message_id}"',
             "webhook-timestamp": str(int(clock_s)),
-            "webhook-signature": signature,
+            "webhook-signature": signature_header(keys, message_id, int(clock_s), body),
         }
-        request = Request("POST", self._address.target, {}, body, headers)
-        if self._connection.is_open:
-            # The server may have closed the idle connection. If so, retry on a new one without reporting an error.
-            response = await self._send(request, is_probe=not events)
-            if response.kind is not DeliveryStatus.DISCONNECTED:
-                return response
-        return await self._send(request, is_probe=not events)
-
-    async def _send(self, request: Request, *, is_probe: bool) -> BackendResponse:
-        is_connected = self._connection.is_open
+        secrets = [*self._address.secrets, *credentials.secrets]
         try:
-            if not is_connected:
-                await self._connection.open()
-                is_connected = True
-            response = await self._connection.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
-        except trio.TooSlowError:
-            text = f"{self._address} does not answer in time. {_KEPT}, and is retried automatically"
-            return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not is_connected)
-        except CONNECTION_ERRORS as error:
-            cause = redact(describe_connection_error(error), *self._address.secrets)
-            text = f"{self._address} cannot be reached: {cause}. {_KEPT} meanwhile"
-            return BackendResponse(DeliveryStatus.DISCONNECTED, text, is_outage=not is_connected)
-        if is_probe and response.status in _INVALID:
-            return BackendResponse(
-                DeliveryStatus.ACCEPTED
-            )  # The receiver is up, and its schema requires at least one event.
-        return self._classify_response(response)
+            response = await self._send(Request("POST", self._address.target, {}, body, headers))
+        except RequestFailed as error:
+            kind = DeliveryStatus.TIMED_OUT if error.timed_out else DeliveryStatus.DISCONNECTED
+            problem = replace(error, reason=redact(error.reason, *secrets)).describe(str(self._address))
+            text = f"{problem}. {_KEPT}{', and is retried automatically' if error.timed_out else ' meanwhile'}"
+            return BackendResponse(kind, text, is_outage=not error.may_have_arrived)
+        if not events and response.status in _INVALID:
+            # The receiver is up, and its schema requires at least one event.
+            return BackendResponse(DeliveryStatus.ACCEPTED)
+        return self._classify_response(response, secrets)
 
     async def close(self) -> None:
-        await self._connection.close()
+        await self._http.close()
 
-    def _classify_response(self, response: Response) -> BackendResponse:
+    async def _send(self, request: Request) -> Response:
+        try:
+            return await self._http.send(request)
+        except RequestFailed as error:
+            if error.timed_out or not error.was_reused:
+                raise
+        # The server may have closed the idle connection just then. Retry on a new one without reporting an error.
+        return await self._http.send(request)
+
+    def _classify_response(self, response: Response, secrets: Sequence[str]) -> BackendResponse:
         kind = classify_status(response.status)
         if kind is DeliveryStatus.ACCEPTED:
-            is_html = response.headers.get("content-type", "").lower().startswith("text/html")
-            return BackendResponse(kind, is_html=is_html and response.status != HTTPStatus.NO_CONTENT)
+            return BackendResponse(kind, is_html=_is_html(response))
         # Error pages often quote the request. Redact before shortening, which could cut a secret in two.
         body = response.body[: 64 * _EXCERPT_CHARS].decode("utf-8", "replace")
-        excerpt = " ".join(redact(body, *self._address.secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
+        excerpt = " ".join(redact(body, *secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
         excerpt = f" ({excerpt})" if excerpt.isprintable() and excerpt and not excerpt.startswith("<") else ""
-        message = f"{self._address} answers {response.status}{excerpt}: {_explain(kind, response)}. {_KEPT}"
+        explanation = _explain(kind, response, self._address.auth)
+        message = f"{self._address} answers {response.status}{excerpt}: {explanation}. {_KEPT}"
         pause_s = _retry_after_s(response)
         is_outage = kind is DeliveryStatus.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
         return BackendResponse(kind, message, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
@@ -122,10 +120,17 @@ def encode_events(config: VenueConfig, events: Sequence[AnyEvent], nonce: int = 
     return json.dumps(batch, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def _explain(kind: DeliveryStatus, response: Response) -> str:
+def _is_html(response: Response) -> bool:
+    """Recognise a web page by its declared type, or by its beginning if a server labels it wrongly."""
+    is_declared = response.content_type.lower().startswith(("text/html", "application/xhtml"))
+    start = response.body[:_EXCERPT_CHARS].removeprefix(BOM_UTF8).lstrip().lower()
+    return (is_declared and response.status != HTTPStatus.NO_CONTENT) or start.startswith((b"<!doctype html", b"<html"))
+
+
+def _explain(kind: DeliveryStatus, response: Response, auth: WebhookAuth) -> str:
     match kind:
         case DeliveryStatus.UNAUTHORISED:
-            return "it does not accept our signature. Give it the secret that 'tapmesh gateway secret' shows"
+            return _explain_unauthorised(response, auth)
         case DeliveryStatus.MOVED if response.status == HTTPStatus.GONE:
             return "the endpoint is gone. Give another address with --upstream"
         case DeliveryStatus.MOVED:
@@ -135,6 +140,15 @@ def _explain(kind: DeliveryStatus, response: Response) -> str:
             return "it rejects the batch"
         case _:
             return "the request failed and will be retried"
+
+
+def _explain_unauthorised(response: Response, auth: WebhookAuth) -> str:
+    secret = "the secret " + (f"in {auth.secret_file}" if auth.secret_file else "that 'tapmesh gateway secret' shows")
+    if auth.user is not None or auth.token_file or auth.headers_file:
+        return f"it does not accept our credentials or signature. Check the credentials, and that it has {secret}"
+    if response.headers.get("www-authenticate", "").lower().startswith(("basic", "bearer")):
+        return "it asks for credentials. Add USER:PASSWORD@ or #token_file=PATH to the address (docs/BACKENDS.md)"
+    return f"it does not accept our signature. Give it {secret}"
 
 
 def _retry_after_s(response: Response) -> float:

@@ -6,7 +6,6 @@ default, so that nothing reaches the real service by accident.
 
 from __future__ import annotations
 
-import ipaddress
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -20,8 +19,10 @@ import trio
 
 from gateway.fiscal.formats import canonical_json
 from gateway.fiscal.protocol import API_VERSION
-from gateway.upstreams.addresses import WebAddress
-from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
+from gateway.upstreams.addresses import WebAddress, is_loopback
+from gateway.upstreams.http_client import HttpClient
+from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.proxy import DEFAULT_PORTS
 from mesh.errors import LocalError
 from mesh.redaction import redact_address
 from mesh.web.http import JSON, Request, Response
@@ -36,7 +37,6 @@ BACKOFF_S_MAX: Final = 60.0
 """Longest pause after a 429 or 503 response without `Retry-After`."""
 RETRY_AFTER_S_MAX: Final = 900.0
 _MESSAGE_CHARS_MAX: Final = 300
-_PORTS: Final = {"https": 443, "http": 80}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,34 +92,20 @@ class HttpsTransport:
     """A keep-alive connection to the API."""
 
     def __init__(self, address: WebAddress, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
-        self._address, self._connection, self._timeout_s = address, KeepAliveConnection(address), timeout_s
+        self._authority, self._timeout_s = address.authority, timeout_s
+        self._http = HttpClient(address.endpoint, address.tls_context(), body_bytes_max=RESPONSE_BYTES_MAX)
 
     async def send(self, request: Request) -> Response | RequestFailure:
-        was_reused = self._connection.is_open
-        result = await self._send_once(request)
-        if was_reused and isinstance(result, RequestFailure):
-            # The server may have closed the idle connection. The idempotency key makes a retry safe.
-            retried = await self._send_once(request)
-            return (
-                RequestFailure(retried.message, may_have_arrived=True)
-                if isinstance(retried, RequestFailure)
-                else retried
-            )
-        return result
-
-    async def _send_once(self, request: Request) -> Response | RequestFailure:
-        authority = self._address.authority
-        is_open = self._connection.is_open
         try:
-            with trio.fail_after(self._timeout_s):
-                if not is_open:
-                    await self._connection.open()
-                    is_open = True
-                return await self._connection.exchange(request, body_bytes_max=RESPONSE_BYTES_MAX)
-        except trio.TooSlowError:
-            return RequestFailure(f"{authority} does not answer in time", is_open)
-        except CONNECTION_ERRORS as error:
-            return RequestFailure(f"{authority} cannot be reached: {describe_connection_error(error)}", is_open)
+            return await self._http.send(request, timeout_s=self._timeout_s)
+        except RequestFailed as error:
+            if not error.was_reused:
+                return RequestFailure(error.describe(self._authority), error.may_have_arrived)
+        try:
+            # The server may have closed the idle connection. The idempotency key makes a retry safe.
+            return await self._http.send(request, timeout_s=self._timeout_s)
+        except RequestFailed as error:
+            return RequestFailure(error.describe(self._authority), may_have_arrived=True)
 
 
 class ApiThrottle:
@@ -247,7 +233,7 @@ def _seconds_between(issued_at: str, expires_at: str) -> float:
 
 def _build_request(method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Request:
     lowered = {name.lower(): value for name, value in headers.items()}
-    common = {"content-type": JSON, "user-agent": "tapmesh", "x-api-version": API_VERSION}
+    common = {"content-type": JSON, "x-api-version": API_VERSION}
     return Request(method, path, {}, body, {**common, **lowered})
 
 
@@ -279,15 +265,9 @@ def parse_api_address(text: str) -> WebAddress:
         host, port = parts.hostname or "", parts.port
     except ValueError:
         raise BadApiAddress(f"{redact_address(text)!r} is not a valid address: its host or port is invalid") from None
-    if parts.scheme not in _PORTS or not host or parts.path.strip("/") or parts.query or parts.username is not None:
+    has_extras = parts.path.strip("/") or parts.query or parts.username is not None
+    if parts.scheme not in DEFAULT_PORTS or not host or has_extras:
         raise BadApiAddress("the fiscal API's address must be https://HOST or https://HOST:PORT, without a path")
-    if parts.scheme == "http" and not _is_loopback(host):
+    if parts.scheme == "http" and not is_loopback(host):
         raise BadApiAddress(f"keys and sales would go to {host} unencrypted: use https (http is for loopback only)")
-    return WebAddress(host, port or _PORTS[parts.scheme], "/", parts.scheme == "https")
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
+    return WebAddress(host, port or DEFAULT_PORTS[parts.scheme], "/", parts.scheme == "https")

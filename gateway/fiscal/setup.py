@@ -21,11 +21,10 @@ from gateway.fiscal.outbox import DIRECTORY, FiscalOutbox, FiscalSystem
 from gateway.fiscal.resources import DECOMMISSIONED, ApiError, ApiResource, list_resources, reconcile, send
 from gateway.fiscal.state import Chain
 from mesh.errors import LocalError
-from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.shell.system.files import read_secret_lines, write_new_file
 from mesh.version import VERSION
 
 KEY_FILE: Final = "api-key"
-_KEY_BYTES_MAX: Final = 4096
 
 # Keys of the outbox's configuration table.
 PREEXISTING_SYSTEMS: Final = "used by another agent"
@@ -36,8 +35,7 @@ _DECLARED_VERSION: Final = "software version"
 
 def read_key(path: Path) -> ApiKey:
     """Read an API key and its secret from a private two-line file."""
-    data = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the fiscal API key")
-    match data.decode("utf-8-sig", "replace").split():
+    match " ".join(read_secret_lines(path, meaning="the fiscal API key")).split():
         case [key, secret] if (key + secret).isascii() and (key + secret).isprintable():
             return ApiKey(key, secret)
         case _:

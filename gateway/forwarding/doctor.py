@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from contextlib import suppress
 from importlib.util import find_spec
+from pathlib import Path
 
+from gateway.backends.credentials import read_credentials
 from gateway.upstreams.addresses import (
     BACKEND_ONLY_PROBLEM,
     BACKEND_ONLY_REMEDY,
+    AnyAddress,
+    WebAddress,
     is_backend_only,
     parse_upstreams,
 )
 from gateway.upstreams.postgres import PostgresAddress
-from gateway.upstreams.settlement import BadUpstream
+from gateway.upstreams.proxy import find_variable, is_direct, select_proxy
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
@@ -27,12 +31,13 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
     configured = [setting] if isinstance(setting, str) else setting if isinstance(setting, list) else []
     try:
         addresses = parse_upstreams(configured)
+        _check_credentials(addresses, device.directory)
         addresses = parse_upstreams(_running_upstreams(device)) or addresses
-    except BadUpstream as error:
+        names = ", ".join(map(_describe_route, addresses))
+    except LocalError as error:
         return [from_error(_NAME, error)]
     if not addresses:
         return []
-    names = ", ".join(map(str, addresses))
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
         return [
             Diagnosis(
@@ -44,7 +49,30 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
         ]
     if is_backend_only(addresses):
         return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {names}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
+    if _is_http_proxy_ignored(addresses):
+        text = f"forwards to {names}, without a proxy: HTTP_PROXY does not apply to https"
+        return [Diagnosis(_NAME, Severity.REMARK, text, "if this network needs the proxy, set HTTPS_PROXY too")]
     return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {names}")]
+
+
+def _check_credentials(addresses: list[AnyAddress], directory: Path) -> None:
+    """Read the files that webhook addresses name, except those that only a service's environment can locate."""
+    for address in addresses:
+        if isinstance(address, WebAddress) and not address.auth.has_unset_variable:
+            read_credentials(address.auth, directory)
+
+
+def _describe_route(address: AnyAddress) -> str:
+    proxy = None if isinstance(address, PostgresAddress) else select_proxy(address.host, address.port)
+    return f"{address} through {proxy}" if proxy else str(address)
+
+
+def _is_http_proxy_ignored(addresses: list[AnyAddress]) -> bool:
+    return bool(find_variable("http_proxy")) and any(
+        not (is_direct(address.host, address.port) or select_proxy(address.host, address.port))
+        for address in addresses
+        if not isinstance(address, PostgresAddress)
+    )
 
 
 def _running_upstreams(device: ExaminedDevice) -> list[str]:

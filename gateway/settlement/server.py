@@ -22,7 +22,7 @@ from mesh.limits import HANDSHAKE_S_MAX, SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, 
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
-from mesh.web.connection_limit import ConnectionLimit
+from mesh.web.connection_limit import ConnectionLimit, Slot
 from mesh.web.http import Request, Response, serve_connection
 
 SETTLEMENT_HANDSHAKES_MAX: Final = 512
@@ -77,6 +77,7 @@ async def serve(
     context = server_context(identity)
     admission = RequestAdmission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
+    limits = defaultdict[int, ConnectionLimit](lambda: ConnectionLimit(SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX))
     handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
     def disconnect(serials: frozenset[int]) -> None:
@@ -97,13 +98,12 @@ async def serve(
     async def serve_peer(stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate) -> None:
         with trio.CancelScope() as scope:
             connected[peer.serial].append(scope)
-            for oldest in list(connected[peer.serial])[:-SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX]:
-                oldest.cancel()
             try:
                 if peer.serial in service.revoked:
                     report(revoked_message(peer))
                     scope.deadline = trio.current_time() + _CLOSE_S  # Long enough to send the 403 response.
-                await _serve_requests(service, admission, contacts, stream, peer)
+                with limits[peer.serial].slot() as slot:
+                    await _serve_requests(service, admission, contacts, stream, peer, slot=slot)
             finally:
                 connected[peer.serial].remove(scope)
 
@@ -137,6 +137,8 @@ async def _serve_requests(
     contacts: ContactLog,
     stream: trio.SSLStream[trio.SocketStream],
     peer: DeviceCertificate,
+    *,
+    slot: Slot,
 ) -> None:
     async def handle(request: Request) -> Response:
         if peer.roles & FORWARDING_ROLES and peer.serial not in service.revoked:
@@ -148,4 +150,6 @@ async def _serve_requests(
             return error_response(HTTPStatus.BAD_REQUEST, str(error))
 
     reserve = partial(admission.reserve_body, peer.serial)
-    await serve_connection(stream, handle, error_response, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve)
+    await serve_connection(
+        stream, handle, error_response, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve, slot=slot
+    )

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hmac
 import json
+import os
 import re
 import secrets
 from collections.abc import Callable
@@ -29,7 +30,7 @@ from gateway.settlement.service import SettlementService, error_response, method
 from gateway.settlement.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
 from mesh.errors import LocalError
 from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
-from mesh.shell.system.files import AlreadyExists, read_private_file, write_new_file
+from mesh.shell.system.files import AlreadyExists, read_secret_lines, write_new_file
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.server import serve_client
@@ -39,7 +40,8 @@ SECRET_FILE: Final = "shop-secret"
 LOOPBACK: Final = "127.0.0.1"
 _SECRET_BYTES: Final = 32
 _SECRET_CHARS_MIN: Final = 32
-_FILE_BYTES_MAX: Final = 4096
+_REQUESTS_MAX: Final = 8
+"""Requests queued for the ledger at once, so that a rush does not delay the gateways' online checks."""
 _ORDER: Final = re.compile(rf"/v1/orders/([A-Za-z0-9._~-]{{1,{SHOP_ORDER_ID_CHARS_MAX}}})")
 
 
@@ -50,10 +52,10 @@ class BadShopSecret(LocalError):
 def read_shop_secrets(directory: Path) -> list[bytes]:
     """Return the accepted secrets, one per line of the file. Generate one if the file does not exist."""
     path = directory / SECRET_FILE
-    if not path.exists():
+    if not os.path.lexists(path):
         with suppress(AlreadyExists):  # Another process created it first.
             write_new_file(path, f"{secrets.token_urlsafe(_SECRET_BYTES)}\n".encode(), private=True)
-    lines = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the online shop's secret").split()
+    lines = " ".join(read_secret_lines(path, meaning="the online shop's secret")).encode().split()
     if not lines or min(map(len, lines)) < _SECRET_CHARS_MIN:
         raise BadShopSecret(
             f"{path} must contain a secret of at least {_SECRET_CHARS_MIN} characters: nothing was started. Delete the "
@@ -83,12 +85,17 @@ class ShopApi:
         self._service = service
         self._tokens = tokens
         self._limit = ConnectionLimit(SHOP_CONNECTIONS_MAX)
+        self._turns = trio.Semaphore(_REQUESTS_MAX)
 
     async def connection(self, stream: trio.SocketStream) -> None:
         """Serve one connection. An error closes only that connection."""
         await serve_client(
-            stream, self.handle, error_response, body_bytes_max=SHOP_REQUEST_BYTES_MAX, limit=self._limit
+            stream, self._handle_in_turn, error_response, body_bytes_max=SHOP_REQUEST_BYTES_MAX, limit=self._limit
         )
+
+    async def _handle_in_turn(self, request: Request) -> Response:
+        async with self._turns:
+            return await self.handle(request)
 
     async def handle(self, request: Request) -> Response:
         if not self._is_authorised(request.headers.get("authorization", "")):

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import ipaddress
+import ssl
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
 from gateway.upstreams.address_parts import ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
 from gateway.upstreams.postgres import POSTGRES_PREFIXES, PostgresAddress, parse_postgres_address
+from gateway.upstreams.proxy import DEFAULT_PORTS
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress, parse_upstream
+from gateway.upstreams.webhook_auth import WebhookAuth, parse_webhook_auth
 from mesh.redaction import redact_address
 from mesh.shell.net.network import Endpoint
 
 _JSON_PREFIX: Final = "json+"
 _SALES_KEY_SUFFIX: Final = "#sales"
-_DEFAULT_PORTS: Final = {"https": 443, "http": 80}
 ADDRESS_FORMS: Final = (
     "https://HOST:PORT is a settlement service, json+https://HOST/PATH a backend that is sent JSON, and "
     "postgresql://USER@HOST/DATABASE a table. A backend also receives itemised sales if its address begins with sales+"
@@ -33,6 +35,15 @@ class WebAddress:
     """The HTTP request target: path and query."""
     is_tls: bool
     wants_sales: bool = False
+    auth: WebhookAuth = field(default_factory=WebhookAuth)
+
+    @property
+    def endpoint(self) -> Endpoint:
+        return Endpoint(self.host, self.port)
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """Return a context that trusts the system's certificates or `SSL_CERT_FILE`, or None for plain HTTP."""
+        return ssl.create_default_context() if self.is_tls else None
 
     @property
     def key(self) -> str:
@@ -46,13 +57,11 @@ class WebAddress:
 
     @property
     def authority(self) -> str:
-        """The value of the `Host` header."""
-        default_port = _DEFAULT_PORTS["https" if self.is_tls else "http"]
-        endpoint = str(Endpoint(self.host, self.port))
-        return endpoint.removesuffix(f":{default_port}") if self.port == default_port else endpoint
+        """The host, and the port unless it is the default."""
+        return str(self.endpoint).removesuffix(f":{DEFAULT_PORTS['https' if self.is_tls else 'http']}")
 
     def __str__(self) -> str:
-        """The address without its query, which may contain a secret."""
+        """The address without its credentials and query, which may contain a secret."""
         scheme = f"{SALES_PREFIX if self.wants_sales else ''}json+{'https' if self.is_tls else 'http'}"
         return f"{scheme}://{self.authority}{self.target.partition('?')[0]}"
 
@@ -93,11 +102,19 @@ def is_sales_key(key: str) -> bool:
 def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     """Parse addresses, dropping duplicates. Raises :class:`BadUpstream` for an invalid one."""
     texts = dict.fromkeys(urls)
-    return [
+    addresses = [
         _parse_with_sales(text) if text.startswith(SALES_PREFIX) else _parse(text)
         for text in texts
         if SALES_PREFIX + text not in texts  # That address receives the taps too.
     ]
+    first_seen: dict[str, WebhookAuth] = {}
+    for address in addresses:
+        if isinstance(address, WebAddress) and first_seen.setdefault(address.key, address.auth) != address.auth:
+            raise BadUpstream(
+                f"{address} is listed twice with different credentials, and both would share one cursor. Remove one, "
+                "or give them different queries"
+            )
+    return addresses
 
 
 def _parse_with_sales(text: str) -> BackendAddress:
@@ -138,24 +155,20 @@ def _parse(text: str) -> AnyAddress:
 
 def _parse_web_address(text: str, parts: SplitResult, port: int | None) -> WebAddress:
     host, target, safe = parts.hostname, parts.path or "/", redact_address(text)
-    if parts.scheme not in _DEFAULT_PORTS or not host or not text.isascii() or not text.isprintable() or " " in text:
+    if parts.scheme not in DEFAULT_PORTS or not host or not text.isascii() or not text.isprintable() or " " in text:
         raise BadUpstream(f"{safe!r} is not a valid webhook address: use json+https://HOST/PATH")
-    if parts.username is not None or parts.fragment:
-        raise BadUpstream(
-            f"{safe!r} has a user name or a '#' fragment, and neither would be sent. The backend authenticates this "
-            f"device by its signature ('tapmesh gateway secret' shows the secret)"
-        )
+    auth = parse_webhook_auth(parts, safe)
     is_tls = parts.scheme == "https"
-    if not is_tls and not _is_loopback(host):
+    if not is_tls and not is_loopback(host):
         raise BadUpstream(
             f"{safe!r} is unencrypted, and a captive portal could be mistaken for the backend. Use https; http is "
             f"allowed only for this machine, 127.0.0.1"
         )
     target = f"{target}?{parts.query}" if parts.query else target
-    return WebAddress(host, port or _DEFAULT_PORTS[parts.scheme], target, is_tls)
+    return WebAddress(host, port or DEFAULT_PORTS[parts.scheme], target, is_tls, auth=auth)
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

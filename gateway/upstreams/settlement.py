@@ -6,27 +6,22 @@ No request is sent unless the server presents an unrevoked certificate of this v
 from __future__ import annotations
 
 import json
+import ssl
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import Final
 from urllib.parse import urlsplit
 
-import h11
-import trio
-
 from gateway import settlement_api
-from mesh.core.certificate import DeviceCertificate
+from gateway.upstreams.http_errors import RequestFailed
+from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
-from mesh.limits import HANDSHAKE_S_MAX, UPSTREAM_BATCH_BYTES_MAX
+from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.net.tls import client_context, handshake
-from mesh.web.http import BadHttp, Request, Response, exchange
-
-_CLOSE_S: Final = 1.0
+from mesh.shell.net.tls import HandshakeRefused, client_context
+from mesh.web.http import CBOR, Request, Response, parse_server_timing
 
 
 class BadUpstream(LocalError):
@@ -71,6 +66,8 @@ def parse_upstream(url: str) -> SettlementAddress:
 class SettlementClient:
     """A client for one request at a time. After a connection error, the next request reconnects.
 
+    A lost connection always causes an error, even between requests: the next one may lead to a restored ledger.
+
     Requests raise `UpstreamUnavailable`, `UpstreamRefused`, `NotSettlementService` or another `PeerError`. A `since`
     argument is 0, or the `next_since` of the previous page.
     """
@@ -83,12 +80,19 @@ class SettlementClient:
         is_revoked: Callable[[int], bool] = lambda serial: False,
     ) -> None:
         """`is_revoked` is called with the server's certificate serial number before every request."""
+        from gateway.upstreams.http_client import HttpClient  # noqa: PLC0415  (parsing addresses needs no httpx2)
+
         self.address = address
         self._identity = identity
         self._is_revoked = is_revoked
-        self._context = client_context(identity)
-        self._stream: trio.SSLStream[trio.SocketStream] | None = None
-        self._connection: h11.Connection | None = None
+        self._http = HttpClient(
+            Endpoint(address.host, address.port),
+            client_context(identity),
+            body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
+            check_server=self._check_server,
+            reconnects=False,
+        )
+        self._peer_der = b""
         self.peer: DeviceCertificate | None = None
         """The server's certificate, after the first connection."""
 
@@ -99,7 +103,8 @@ class SettlementClient:
     async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         """Upload batches of entries, and return their results once the service has committed them."""
         response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))
-        return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=response.busy_s)
+        busy_s = parse_server_timing(response.headers.get("server-timing", ""))
+        return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=busy_s)
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
         """Fetch acknowledgements of the logs that changed after `since`."""
@@ -144,39 +149,25 @@ class SettlementClient:
 
     async def close(self) -> None:
         """Close the connection, waiting at most a second for a graceful shutdown."""
-        stream, self._stream, self._connection = self._stream, None, None
-        if stream is not None:
-            with trio.move_on_after(_CLOSE_S, shield=True), suppress(trio.BrokenResourceError):
-                await stream.aclose()
+        await self._http.close()
 
     async def _request(self, method: str, target: str, body: bytes = b"") -> Response:
         return self._raise_for_status(await self._exchange(method, target, body))
 
     async def _exchange(self, method: str, target: str, body: bytes) -> Response:
         try:
-            stream, connection = await self._ensure_connected()
-            response = await exchange(
-                stream,
-                connection,
-                Request(method, target, {}, body),
-                host=str(Endpoint(self.address.host, self.address.port)),
-                body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
-            )
-        except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, BadHttp) as error:
-            await self.close()
+            return await self._http.send(Request(method, target, {}, body, {"content-type": CBOR} if body else {}))
+        except RequestFailed as error:
+            if isinstance(error.tls_error, ssl.SSLCertVerificationError):
+                raise HandshakeRefused(
+                    f"the certificate of the server at {self.address} was not issued by this venue "
+                    f"({error.tls_error.verify_message}), so it was sent nothing. Check the address; a proxy or load "
+                    "balancer must pass TLS through unchanged"
+                ) from error
             raise UpstreamUnavailable(
-                f"the settlement service at {self.address} cannot be reached: {_describe_error(error)}. Every sale "
-                f"stays here and on the readers; forwarding resumes automatically"
+                f"the settlement service at {self.address} cannot be reached: {error}. Every sale stays here and on "
+                "the readers; forwarding resumes automatically"
             ) from error
-        except BaseException:
-            # An interrupted exchange leaves the connection in an unknown state.
-            await self.close()
-            raise
-        if connection.our_state is h11.DONE and connection.their_state is h11.DONE:
-            connection.start_next_cycle()
-        else:
-            await self.close()
-        return response
 
     def _raise_for_status(self, response: Response) -> Response:
         if response.status == HTTPStatus.OK:
@@ -188,34 +179,18 @@ class SettlementClient:
             message = ""
         raise UpstreamRefused(f"{self.address} refused with status {response.status}: {message or 'no reason given'}")
 
-    async def _ensure_connected(self) -> tuple[trio.SSLStream[trio.SocketStream], h11.Connection]:
-        if self._stream is None or self._connection is None:
-            with trio.fail_after(HANDSHAKE_S_MAX):
-                socket = await trio.open_tcp_stream(self.address.host, self.address.port)
-                stream = trio.SSLStream(socket, self._context, server_hostname=self.address.host, https_compatible=True)
-                self._stream, self._connection = stream, h11.Connection(h11.CLIENT)
-                peer = await handshake(stream, self._identity.root)
+    def _check_server(self, der: bytes) -> None:
+        """Raise `PeerError` unless the certificate belongs to an unrevoked settlement service of this venue."""
+        if self.peer is None or der != self._peer_der:
+            peer = parse_device_certificate(der, self._identity.root)
             if Role.SETTLEMENT not in peer.roles:
                 raise NotSettlementService(
                     f"the server at {self.address} is {peer.name!r}, which lacks the settlement role, so it was sent "
                     f"nothing. Give the address of this venue's settlement service with --upstream"
                 )
-            self.peer = peer
-        if self.peer is not None and self._is_revoked(self.peer.serial):
+            self.peer, self._peer_der = peer, der
+        if self._is_revoked(self.peer.serial):
             raise NotSettlementService(
                 f"the settlement service at {self.address}, {self.peer.name!r}, was revoked by the venue's authority: "
                 "forwarding to it has stopped. Every sale stays here; choose another service with --upstream"
             )
-        return self._stream, self._connection
-
-
-def _describe_error(error: BaseException) -> str:
-    match error:
-        case trio.TooSlowError():
-            return "timed out"
-        case OSError(strerror=str(text)):
-            return text
-        case BadHttp() | OSError():
-            return str(error)
-        case _:
-            return "the connection was lost"

@@ -1,4 +1,4 @@
-"""HTTP/1.1 client and server over a trio stream. h11 implements the protocol; this module adds I/O and limits.
+"""An HTTP/1.1 server over a trio stream. h11 implements the protocol; this module adds I/O and limits.
 
 An oversized body is rejected by its Content-Length before it is read, or else as soon as too much has arrived. Timeouts
 measure inactivity and not total duration, because a large body can take minutes over a slow link.
@@ -7,7 +7,7 @@ measure inactivity and not total duration, because a large body can take minutes
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from functools import partial
@@ -20,14 +20,16 @@ import trio
 
 from mesh.core.codec import TooLarge
 from mesh.errors import PeerError
-from mesh.limits import HTTP_HEAD_BYTES_MAX, HTTP_IDLE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
+from mesh.limits import HTTP_HEAD_BYTES_MAX, HTTP_IDLE_S_MAX, HTTP_SILENCE_S_MAX
+from mesh.web.connection_limit import ConnectionLimit, Overloaded, Slot
 
 CBOR: Final = "application/cbor"
 JSON: Final = "application/json"
 _RECEIVE_BYTES: Final = 64 * 1024
-_SEND_BYTES: Final = 16 * 1024
+SEND_BYTES: Final = 16 * 1024
 """Size of one write. Each completed write extends the inactivity timeout."""
 _QUERY_FIELDS_MAX: Final = 8
+_OVERLOAD_HEADERS: Final = {"retry-after": "1", "connection": "close"}
 _LINGER_S: Final = 2.0
 """Time spent discarding a rejected body, so that the client can read the error before the connection is reset."""
 
@@ -69,6 +71,13 @@ Handler = Callable[[Request], Awaitable[Response | ProtocolSwitch]]
 Reserve = Callable[[int], AbstractAsyncContextManager[object]]
 
 
+@dataclass(frozen=True, slots=True)
+class _Client:
+    stream: trio.abc.Stream
+    connection: h11.Connection
+    slot: Slot
+
+
 async def serve_connection(
     stream: trio.abc.Stream,
     handle: Handler,
@@ -76,67 +85,81 @@ async def serve_connection(
     *,
     body_bytes_max: int,
     reserve: Reserve = nullcontext,
+    slot: Slot | None = None,
 ) -> Callable[[], Awaitable[None]] | None:
     """Serve requests until the client disconnects, times out or violates the protocol. Call inside `ConnectionGuard`.
 
     Args:
         stream: The connection. The caller closes it.
         handle: Returns the response to a complete request.
-        refuse: Builds the response to a malformed or oversized request from a status and a reason.
+        refuse: Builds the response to a malformed, oversized or excess request from a status and a reason.
         body_bytes_max: The largest request body accepted.
         reserve: Entered with the size of each body before it is read, and exited when `handle` has returned.
+        slot: The connection's place in a limit, if there is one.
 
     Returns:
         A function that runs the new protocol if `handle` returned a :class:`ProtocolSwitch`, otherwise None.
     """
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HTTP_HEAD_BYTES_MAX)
+    client = _Client(stream, connection, slot or Slot(ConnectionLimit(1), trio.CancelScope()))
     while True:
-        keep_alive = await _serve_one(stream, connection, handle, refuse, body_bytes_max, reserve)
+        keep_alive = await _serve_one(client, handle, refuse, body_bytes_max, reserve)
         if isinstance(keep_alive, ProtocolSwitch):
             return partial(keep_alive.run, connection.trailing_data[0])
         if not keep_alive:
             return None
         connection.start_next_cycle()
+        client.slot.mark_idle()
 
 
 async def _serve_one(
-    stream: trio.abc.Stream,
-    connection: h11.Connection,
-    handle: Handler,
-    refuse: Callable[[int, str], Response],
-    body_bytes_max: int,
-    reserve: Reserve,
+    client: _Client, handle: Handler, refuse: Callable[[int, str], Response], body_bytes_max: int, reserve: Reserve
 ) -> bool | ProtocolSwitch:
     """Serve one request. Return True if the connection can be reused."""
-    with_body = True
+    connection, with_body = client.connection, True
     try:
         with trio.fail_after(HTTP_IDLE_S_MAX):
-            head = await _next_event(stream, connection)
+            head = await _next_event(client)
         if not isinstance(head, h11.Request):
             return False
         with_body = head.method != b"HEAD"
-        async with reserve(_body_bytes(head, body_bytes_max)):
-            with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
-                body = await _read_body(stream, connection, head, body_bytes_max, idle_scope)
-            started = trio.current_time()
-            response = await handle(_make_request(head, body))
-            del body  # Its reservation ends here, and a slow client may take long to accept the response.
+        response = await _respond(client, head, handle, body_bytes_max, reserve)
         if isinstance(response, ProtocolSwitch):
             return response
-        response = replace(response, busy_s=trio.current_time() - started)
-    except TooLarge as error:
-        refusal = refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, str(error))
-        await _send_response(stream, connection, refusal, with_body=with_body)
-        await _linger(stream)
+    except (TooLarge, Overloaded) as error:
+        if isinstance(error, TooLarge):
+            refusal = refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, str(error))
+        else:
+            refusal = refuse(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
+            refusal = replace(refusal, headers={**refusal.headers, **_OVERLOAD_HEADERS})
+        await _send_response(client, refusal, with_body=with_body)
+        client.slot.mark_idle()
+        await _linger(client.stream)
         return False
     except (h11.RemoteProtocolError, BadHttp) as error:
         if connection.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
             status = HTTPStatus.BAD_REQUEST if isinstance(error, BadHttp) else error.error_status_hint
-            refusal = refuse(status, f"malformed request: {error}")
-            await _send_response(stream, connection, refusal, with_body=with_body)
+            await _send_response(client, refuse(status, f"malformed request: {error}"), with_body=with_body)
         return False
-    await _send_response(stream, connection, response, with_body=with_body)
+    await _send_response(client, response, with_body=with_body)
     return connection.our_state is h11.DONE and connection.their_state is h11.DONE
+
+
+async def _respond(
+    client: _Client, head: h11.Request, handle: Handler, body_bytes_max: int, reserve: Reserve
+) -> Response | ProtocolSwitch:
+    """Read the body and call the handler. The body is freed on return, because sending the response may take long."""
+    body_bytes = _body_bytes(head, body_bytes_max)
+    client.slot.admit(is_complete=len(client.connection.trailing_data[0]) >= body_bytes)
+    async with AsyncExitStack() as stack:
+        with client.slot.protect():
+            await stack.enter_async_context(reserve(body_bytes))
+        with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
+            body = await _read_body(client, head, body_bytes_max, idle_scope)
+        started = trio.current_time()
+        with client.slot.protect():
+            response = await handle(_make_request(head, body))
+    return response if isinstance(response, ProtocolSwitch) else replace(response, busy_s=trio.current_time() - started)
 
 
 def _body_bytes(head: h11.Request, body_bytes_max: int) -> int:
@@ -157,114 +180,44 @@ def _make_request(head: h11.Request, body: bytes) -> Request:
     return Request("GET" if method == "HEAD" else method, url.path, query, body, headers)
 
 
-async def exchange(
-    stream: trio.abc.Stream, connection: h11.Connection, request: Request, *, host: str, body_bytes_max: int
-) -> Response:
-    """Send one request as a client, and return the complete response.
-
-    Raise `PeerError` for an invalid or oversized response, `trio.TooSlowError` on inactivity, or a trio stream error.
-    """
-    headers = [("host", host), ("content-length", str(len(request.body))), *request.headers.items()]
-    if request.body and "content-type" not in request.headers:
-        headers.append(("content-type", CBOR))
-    data = connection.send(h11.Request(method=request.method, target=request.path, headers=headers)) or b""
-    data += connection.send(h11.Data(data=request.body)) or b""
-    data += connection.send(h11.EndOfMessage()) or b""
-    result: Response | BadHttp | TooLarge | trio.BrokenResourceError | None = None
-    sent = trio.Event()
-    with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
-        async with trio.open_nursery() as nursery:
-            # A server that refuses a body answers before it has read it all: send and read at the same time.
-            nursery.start_soon(_send_request, stream, data, sent, idle_scope)
-            try:
-                result = await _read_response(stream, connection, body_bytes_max, idle_scope)
-            except (BadHttp, TooLarge, trio.BrokenResourceError) as error:
-                result = error
-            nursery.cancel_scope.cancel()
-    if not sent.is_set():
-        connection.send_failed()
-    if not isinstance(result, Response):
-        assert result is not None, "a cancellation would have propagated"
-        raise result
-    return result
-
-
-async def _send_request(stream: trio.abc.Stream, data: bytes, sent: trio.Event, idle_scope: trio.CancelScope) -> None:
-    try:
-        await _send(stream, data, idle_scope)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
-        return  # The task that reads the response reports the failure.
-    # Allow extra time: the data may still be in local buffers, and the server has yet to process it.
-    _extend_deadline(idle_scope, HTTP_REQUEST_S_MAX)
-    sent.set()
-
-
-async def _send(stream: trio.abc.Stream, data: bytes, idle_scope: trio.CancelScope) -> None:
-    view = memoryview(data)
-    for offset in range(0, len(data), _SEND_BYTES):
-        await stream.send_all(view[offset : offset + _SEND_BYTES])
-        _extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
-
-
-def _extend_deadline(idle_scope: trio.CancelScope, seconds: float) -> None:
+def extend_deadline(idle_scope: trio.CancelScope, seconds: float) -> None:
     """Move the deadline to at least `seconds` from now."""
     idle_scope.deadline = max(idle_scope.deadline, trio.current_time() + seconds)
 
 
-async def _read_response(
-    stream: trio.abc.Stream, connection: h11.Connection, body_bytes_max: int, idle_scope: trio.CancelScope
-) -> Response:
-    try:
-        head = await _next_event(stream, connection)
-        while isinstance(head, h11.InformationalResponse):
-            head = await _next_event(stream, connection)
-        if not isinstance(head, h11.Response):
-            raise BadHttp("the connection closed without a response")
-        body = await _read_body(stream, connection, head, body_bytes_max, idle_scope)
-    except h11.RemoteProtocolError as error:
-        _, is_closed = connection.trailing_data
-        raise BadHttp("the connection closed early" if is_closed else f"invalid HTTP response: {error}") from error
-    headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
-    busy_s = _parse_server_timing(headers.get("server-timing", ""))
-    return Response(head.status_code, headers.get("content-type", ""), body, busy_s=busy_s, headers=headers)
-
-
-def _parse_server_timing(server_timing: str) -> float:
+def parse_server_timing(server_timing: str) -> float:
     """Return the total duration in a W3C Server-Timing header in seconds, or 0 if it has none."""
     _, _, milliseconds = server_timing.partition("total;dur=")
     return int(milliseconds) / 1000 if milliseconds.isascii() and milliseconds.isdecimal() else 0.0
 
 
-async def _next_event(
-    stream: trio.abc.Stream, connection: h11.Connection, receive_bytes: int = HTTP_HEAD_BYTES_MAX
-) -> object:
+async def _next_event(client: _Client, receive_bytes: int = HTTP_HEAD_BYTES_MAX) -> object:
     """Return h11's next event or PAUSED. Reads are small by default, because h11 bounds only incomplete headers."""
+    connection = client.connection
     while True:
         event = connection.next_event()
         if event is not h11.NEED_DATA:
             return event
+        if connection.trailing_data[0]:
+            client.slot.admit(is_complete=False)
         if connection.they_are_waiting_for_100_continue:
             interim = h11.InformationalResponse(status_code=HTTPStatus.CONTINUE, headers=[])
-            await stream.send_all(connection.send(interim) or b"")
-        connection.receive_data(bytes(await stream.receive_some(receive_bytes)))
+            await client.stream.send_all(connection.send(interim) or b"")
+        data = bytes(await client.stream.receive_some(receive_bytes))
+        client.slot.record_transfer(len(data))
+        connection.receive_data(data)
 
 
-async def _read_body(
-    stream: trio.abc.Stream,
-    connection: h11.Connection,
-    head: h11.Request | h11.Response,
-    body_bytes_max: int,
-    idle_scope: trio.CancelScope,
-) -> bytes:
+async def _read_body(client: _Client, head: h11.Request, body_bytes_max: int, idle_scope: trio.CancelScope) -> bytes:
     """Read the whole body, extending the timeout whenever data arrives."""
     for name, value in head.headers:
         if name == b"content-length" and int(value) > body_bytes_max:
             raise TooLarge(f"a body of {int(value)} bytes exceeds the limit of {body_bytes_max}")
     body = bytearray()
     while True:
-        match await _next_event(stream, connection, _RECEIVE_BYTES):
+        match await _next_event(client, _RECEIVE_BYTES):
             case h11.Data(data=data):
-                _extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
+                extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
                 body += data
                 if len(body) > body_bytes_max:
                     raise TooLarge(f"the body exceeds the limit of {body_bytes_max} bytes")
@@ -274,9 +227,8 @@ async def _read_body(
                 raise BadHttp("the body is truncated")
 
 
-async def _send_response(
-    stream: trio.abc.Stream, connection: h11.Connection, response: Response, *, with_body: bool
-) -> None:
+async def _send_response(client: _Client, response: Response, *, with_body: bool) -> None:
+    connection = client.connection
     headers = [
         ("date", formatdate(usegmt=True)),
         ("content-type", response.content_type),
@@ -292,7 +244,10 @@ async def _send_response(
         data += connection.send(h11.Data(data=response.body)) or b""
     data += connection.send(h11.EndOfMessage()) or b""
     with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
-        await _send(stream, data, idle_scope)
+        for offset in range(0, len(data), SEND_BYTES):
+            await client.stream.send_all(part := data[offset : offset + SEND_BYTES])
+            client.slot.record_transfer(len(part))
+            extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
 
 
 async def _linger(stream: trio.abc.Stream) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from contextlib import nullcontext
 
@@ -28,5 +27,5 @@ async def serve_client(
     """
     with ConnectionGuard():
         async with stream:
-            with nullcontext() if limit is None else limit.slot(math.inf):
-                await serve_connection(stream, handle, refuse, body_bytes_max=body_bytes_max)
+            with nullcontext() if limit is None else limit.slot() as slot:
+                await serve_connection(stream, handle, refuse, body_bytes_max=body_bytes_max, slot=slot)

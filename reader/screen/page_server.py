@@ -170,9 +170,9 @@ class PageServer:
     async def _serve(self, stream: trio.abc.Stream) -> None:
         respond = partial(self._respond, stream)
         async with stream:
-            with self._unauthenticated.slot(limits.SCREEN_REQUEST_S_MAX):
+            with self._unauthenticated.slot(limits.SCREEN_REQUEST_S_MAX) as slot:
                 run_websocket = await serve_connection(
-                    stream, respond, error_response, body_bytes_max=limits.SCREEN_COMMAND_BYTES_MAX
+                    stream, respond, error_response, body_bytes_max=limits.SCREEN_COMMAND_BYTES_MAX, slot=slot
                 )
             if run_websocket is not None:
                 await run_websocket()

@@ -6,7 +6,7 @@ import json
 import shutil
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -25,7 +25,7 @@ from gateway.upstreams.settlement import (
 from mesh.core.acknowledgement import decode_acknowledgement, verify_acknowledgement
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.rules import RULES_LATEST
-from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
+from mesh.limits import SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
@@ -315,6 +315,23 @@ async def test_body_that_turns_out_too_long_is_refused(world: World) -> None:
             for _ in range(chunks_that_fit + 1):
                 await stream.send_all(chunk)
             assert (await stream.receive_some(1024)).split()[1] == b"413"
+
+
+async def test_further_connections_of_a_device_do_not_cut_off_its_request(world: World) -> None:
+    with world.service() as service:
+        address = service.until("ready")["address"]
+        async with raw_connection(world, address) as begun, AsyncExitStack() as stack:
+            await begun.send_all(b"GET /v1/heads HTTP/1.1\r\nhost: x\r\n")
+            clients = [world.client("gateway", address) for _ in range(2 * SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX)]
+            for client in clients:
+                stack.push_async_callback(client.close)
+                await client.heads()
+            await begun.send_all(b"\r\n")
+            assert (await begun.receive_some(1024)).split()[1] == b"200"
+            # The oldest idle connection was evicted. Its client must notice, to compare heads again.
+            with pytest.raises(UpstreamUnavailable, match="the connection was lost"):
+                await clients[0].heads()
+            await clients[0].heads()
 
 
 async def test_slow_client_does_not_hold_up_the_others(world: World) -> None:

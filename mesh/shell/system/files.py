@@ -20,6 +20,9 @@ from mesh.errors import LocalError, StorageError
 
 _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS})
 
+_SECRET_BYTES_MAX: Final = 16 * 1024
+"""Large enough for a JSON Web Token with many claims."""
+
 
 class AlreadyExists(LocalError):
     """The file or directory exists; nothing was written over it."""
@@ -125,6 +128,27 @@ def read_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
 def read_private_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
     """Like :func:`read_file`, but reject a symlink, another owner, or any permission for group and others."""
     return _read(path, bytes_max, meaning, private=True)
+
+
+def read_secret_lines(path: Path, *, meaning: str) -> list[str]:
+    """Return the non-empty lines of a secret, which a platform such as Kubernetes or systemd may have mounted.
+
+    Links are followed, and the file's group may read it. Others may read it only if it was provided from outside, as
+    a link, on a read-only mount or by another owner, because the platform's default mode is often 0644.
+    """
+    with open_file(path, meaning=meaning) as file:
+        status, data = os.fstat(file.fileno()), file.read(_SECRET_BYTES_MAX + 1)
+        is_read_only = os.fstatvfs(file.fileno()).f_flag & os.ST_RDONLY
+    is_provided = status.st_uid != os.geteuid() or path.is_symlink()
+    if not is_read_only and status.st_mode & (stat.S_IWOTH if is_provided else stat.S_IWOTH | stat.S_IROTH):
+        mode = stat.S_IMODE(status.st_mode)
+        raise KeyFileExposed(f"{path} ({meaning}) has mode {mode:04o}, which is open to all users: chmod 600 {path}")
+    if len(data) > _SECRET_BYTES_MAX:
+        raise CannotRead(f"{path} exceeds {_SECRET_BYTES_MAX} bytes, the size limit for {meaning}")
+    try:
+        return [line.strip() for line in data.decode("utf-8-sig").splitlines() if line.strip()]
+    except UnicodeDecodeError:
+        raise CannotRead(f"cannot read {meaning}: {path} is not UTF-8 text") from None
 
 
 def _read(path: Path, bytes_max: int, meaning: str, *, private: bool) -> bytes:

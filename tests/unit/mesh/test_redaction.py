@@ -27,6 +27,8 @@ FORMS = [
     "host=127.0.0.1 password={}",
     "taps:{}@127.0.0.1",
     "json+http://shop.example/taps?code={}",
+    "json+https://taps:{}@shop.example/taps",
+    "json+https://taps:{}@shop.example:8443/taps#secret_file=secret",
     "https://shop.example/taps?token={}",
 ]
 

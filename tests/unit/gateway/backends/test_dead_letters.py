@@ -1,6 +1,7 @@
 """Bad records, outages and idle periods at a webhook receiver, with real requests over loopback."""
 
 from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,7 +18,9 @@ from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.notices import BackendRecovered, BackendUnavailable, BackendWarning, TapRefused, TapsDelivered
 from gateway.backends.webhook import WebhookBackend
 from gateway.upstreams.addresses import parse_upstreams
+from gateway.upstreams.http_client import HttpClient
 from mesh.web.http import Response
+from tests.unit.gateway.backends.test_webhook import venue_config
 from tests.unit.gateway.backends.test_worker import UNANSWERED, Shop, open_rig
 
 
@@ -105,8 +108,9 @@ async def test_web_page_with_status_200_is_reported_once(tmp_path):
 
 
 @pytest.mark.parametrize("status", [302, 404])
-def test_token_that_the_backend_quotes_is_hidden(tmp_path, status):
+async def test_token_that_the_backend_quotes_is_hidden(tmp_path, monkeypatch, status):
     webhook = WebhookBackend(*parse_upstreams(["json+http://127.0.0.1/taps?code=hunter2"]), tmp_path)
     response = Response(status, "text/plain", b"unknown code hunter2", headers={"location": "/taps/?code=hunter2"})
-    text = webhook._classify_response(response).message
+    monkeypatch.setattr(HttpClient, "send", AsyncMock(return_value=response))
+    text = (await webhook.deliver(venue_config(), [], 0, 0.0)).message
     assert "unknown code ***" in text and "hunter2" not in text

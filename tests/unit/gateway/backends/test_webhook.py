@@ -47,6 +47,13 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
     path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM) + secret)
 
 
+def venue_config() -> VenueConfig:
+    config = VenueConfig.__new__(VenueConfig)
+    object.__setattr__(config, "name", "Riverside")
+    object.__setattr__(config, "currency", currency_of("EUR"))
+    return config
+
+
 async def deliver(certificate: Path, directory: Path) -> BackendResponse:
     """Deliver to a backend that presents this certificate, and return the result."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -61,16 +68,13 @@ async def deliver(certificate: Path, directory: Path) -> BackendResponse:
             pass  # Expected when the client rejects the certificate.
         await trio.aclose_forcefully(stream)
 
-    config = VenueConfig.__new__(VenueConfig)
-    object.__setattr__(config, "name", "Riverside")
-    object.__setattr__(config, "currency", currency_of("EUR"))
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, serve, listeners)
         (address,) = parse_upstreams([f"json+https://127.0.0.1:{listeners[0].socket.getsockname()[1]}"])
         assert isinstance(address, WebAddress)
         backend = WebhookBackend(address, directory)
-        response = await backend.deliver(config, [], 0, 0.0)
+        response = await backend.deliver(venue_config(), [], 0, 0.0)
         await backend.close()
         nursery.cancel_scope.cancel()
     return response
@@ -107,7 +111,11 @@ async def test_certificate_that_is_not_accepted_is_explained(tmp_path, monkeypat
     [
         "json+http://shop.example/taps",
         "json+http://192.0.2.7/taps",
-        "json+https://user:password@shop.example/taps",
+        "json+https://user:password@shop.example/taps#token_file=token",
+        "json+https://user:password@shop.example/taps#password_file=password",
+        "json+https://shop.example/taps#password_file=password",
+        "json+https://shop.example/taps#token_file=",
+        "json+https://shop.example/taps#token_file=a&token_file=b",
         "json+https://shop.example/taps#here",
         "json+https://",
         "json+https://shop.example:99999/",

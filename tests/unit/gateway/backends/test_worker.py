@@ -27,6 +27,8 @@ from gateway.backends.webhook import WebhookBackend
 from gateway.backends.worker import DeliveryWorker
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
+from gateway.upstreams.http_client import HttpClient
+from gateway.upstreams.http_errors import TIMED_OUT, RequestFailed
 from mesh.core.kinds import Role
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.test_reckoning import document
@@ -295,15 +297,15 @@ async def test_misconfiguration_is_reported_once_and_retried(tmp_path, status, m
 
 async def test_timeout_halves_the_batch(tmp_path, monkeypatch):
     async with open_rig(tmp_path, Shop()) as rig:
-        monkeypatch.setattr("gateway.upstreams.connection.exchange", too_slow)
+        monkeypatch.setattr(HttpClient, "send", too_slow)
         await rig.worker.run_round()
         monkeypatch.undo()
         await rig.until_delivered()
         assert rig.shop.sizes[0] == 50
 
 
-async def too_slow(*_: object, **__: object) -> None:
-    raise trio.TooSlowError
+async def too_slow(*_: object) -> None:
+    raise RequestFailed(TIMED_OUT, may_have_arrived=True, timed_out=True)
 
 
 async def test_secret_rotation_sends_two_signatures(tmp_path):

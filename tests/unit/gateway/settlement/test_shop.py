@@ -98,6 +98,6 @@ def test_secret_is_made_once_and_has_to_be_private_and_long(tmp_path):
     path.write_bytes(secret + b"\n1234")
     with pytest.raises(BadShopSecret, match="nothing was started"):
         read_shop_secrets(tmp_path)
-    path.chmod(0o640)
+    path.chmod(0o644)
     with pytest.raises(KeyFileExposed):
         read_shop_secrets(tmp_path)

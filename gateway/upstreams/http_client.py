@@ -1,0 +1,226 @@
+"""The HTTP client for webhooks, the fiscal API and the settlement service: httpx2, with our limits and deadlines.
+
+It uses httpx2's transport and not its `AsyncClient`, so there are no cookies, redirects, netrc, decompression or logged
+URLs. Deadlines measure inactivity, because a large body can take minutes over a slow link.
+"""
+
+from __future__ import annotations
+
+import math
+import select
+import socket
+import ssl
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, suppress
+from typing import Any, Final
+
+import httpcore2
+import httpx2
+import trio
+
+from gateway.upstreams.http_errors import (
+    CONNECTION_LOST,
+    TIMED_OUT,
+    RequestFailed,
+    as_tls_error,
+    describe_cause,
+    root_cause,
+)
+from gateway.upstreams.proxy import BadProxy, Proxy, select_proxy
+from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
+from mesh.shell.net.network import Endpoint
+from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
+
+_CLOSE_S: Final = 1.0
+_HANG_UP: Final = getattr(select, "POLLRDHUP", select.POLLHUP)
+
+
+class HttpClient:
+    """A keep-alive connection to one server, for one request at a time.
+
+    Args:
+        server: The host and port. A host name is also sent as the TLS server name (SNI).
+        tls: The TLS settings, or None for plain HTTP.
+        body_bytes_max: The largest response body accepted.
+        check_server: Called before every request with the server's certificate (DER), and raises to send nothing.
+        reconnects: If False, a request fails if the server has closed the previous connection; the next one connects.
+    """
+
+    def __init__(
+        self,
+        server: Endpoint,
+        tls: ssl.SSLContext | None,
+        *,
+        body_bytes_max: int,
+        check_server: Callable[[bytes], None] | None = None,
+        reconnects: bool = True,
+    ) -> None:
+        self._server = server
+        self._tls = tls
+        self._body_bytes_max = body_bytes_max
+        self._check_server = check_server
+        self._reconnects = reconnects
+        self._proxy: Proxy | None = None
+        self._transport: httpx2.AsyncHTTPTransport | None = None
+        self._stream: httpcore2.AsyncNetworkStream | None = None
+        """The latest connection, which may be closed."""
+
+    async def send(self, request: Request, *, timeout_s: float = math.inf) -> Response:
+        """Return the complete response, or raise :class:`RequestFailed`. `timeout_s` limits the total duration."""
+        exchange = _Exchange(request.body, self._stream, self._server, self._check_server, self._reconnects)
+        try:
+            with trio.fail_after(timeout_s), exchange.scope:
+                return await self._send(request, exchange)
+            raise trio.TooSlowError
+        except (BadProxy, httpx2.InvalidURL) as error:
+            raise RequestFailed(str(error)) from None
+        except (httpx2.TransportError, trio.TooSlowError) as error:
+            raise self._describe_failure(error, exchange) from None
+        finally:
+            self._stream = exchange.stream
+
+    async def close(self) -> None:
+        """Close the connection. A later request opens a new one."""
+        if self._transport is not None:
+            with trio.move_on_after(_CLOSE_S, shield=True):
+                await self._transport.aclose()
+
+    async def _send(self, request: Request, exchange: _Exchange) -> Response:
+        self._transport = self._transport or self._create_transport()
+        url = httpx2.URL(f"{'https' if self._tls else 'http'}://{self._server}")
+        headers = {
+            "host": url.netloc.decode("ascii"),
+            "user-agent": "tapmesh",
+            "accept-encoding": "identity",
+            "content-length": str(len(request.body)),
+            **request.headers,
+        }
+        extensions = {"trace": exchange.trace, "target": request.path.encode()}  # The target is sent verbatim.
+        prepared = httpx2.Request(request.method, url, headers=headers, stream=exchange, extensions=extensions)
+        async with aclosing(await self._transport.handle_async_request(prepared)) as response:
+            body = await exchange.read_body(response, self._body_bytes_max)
+        received = dict(response.headers.items())
+        return Response(response.status_code, received.get("content-type", ""), body, headers=received)
+
+    def _create_transport(self) -> httpx2.AsyncHTTPTransport:
+        self._proxy = select_proxy(self._server.host, self._server.port) if self._tls else None
+        proxy = None
+        if self._proxy is not None:
+            proxy_tls = ssl.create_default_context() if self._proxy.url.startswith("https:") else None
+            proxy = httpx2.Proxy(self._proxy.url, auth=self._proxy.credentials, ssl_context=proxy_tls)
+        limits = httpx2.Limits(max_connections=1, keepalive_expiry=None)
+        return httpx2.AsyncHTTPTransport(verify=self._tls or False, proxy=proxy, limits=limits)
+
+    def _describe_failure(self, error: Exception, exchange: _Exchange) -> RequestFailed:
+        cause = root_cause(error)
+        timed_out = isinstance(error, trio.TooSlowError) and not exchange.problem
+        reason = exchange.problem or (TIMED_OUT if timed_out else describe_cause(cause))
+        tls_error = as_tls_error(cause)
+        if isinstance(error, httpx2.ProxyError):
+            is_unauthorised = str(error).startswith(("401", "407"))
+            remedy = "check its user name and password" if is_unauthorised else _proxy_remedy(self._server)
+            reason = f"{self._proxy} answers {str(error).strip()[:80]!r}; {remedy}"
+        elif self._proxy is not None and not (exchange.has_tunnel or exchange.is_sent):
+            reason, tls_error = f"{self._proxy} is unavailable: {reason}", None
+        elif self._proxy is not None:
+            reason = f"through {self._proxy}, {reason}"
+        return RequestFailed(reason, exchange.is_sent, timed_out, exchange.is_sent and exchange.is_reused, tls_error)
+
+
+def _proxy_remedy(server: Endpoint) -> str:
+    return f"it must allow and reach {server}, or else list the host in NO_PROXY"
+
+
+class _Exchange(httpx2.AsyncByteStream):
+    """One request in progress: its body, its inactivity deadline, and how far it got."""
+
+    def __init__(
+        self,
+        body: bytes,
+        stream: httpcore2.AsyncNetworkStream | None,
+        server: Endpoint,
+        check_server: Callable[[bytes], None] | None,
+        reconnects: bool,
+    ) -> None:
+        self._body = body
+        self._server = server
+        self._check_server = check_server
+        self.stream = stream
+        self._may_connect = reconnects or stream is None or self._socket.fileno() < 0
+        self.scope = trio.move_on_after(HANDSHAKE_S_MAX)
+        self.is_reused = True
+        self.has_tunnel = False
+        self.is_sent = False
+        self.problem = ""
+        """The reason why this side aborted the exchange."""
+
+    @property
+    def _socket(self) -> trio.socket.SocketType:
+        assert self.stream is not None, "the connection is open"
+        found: trio.socket.SocketType = self.stream.get_extra_info("socket")
+        return found
+
+    async def trace(self, event: str, details: dict[str, Any]) -> None:
+        """Follow the request through httpcore's `trace` extension."""
+        match event.partition(".")[2]:
+            case "connect_tcp.started" if not self._may_connect:
+                raise RequestFailed(CONNECTION_LOST)
+            case "connect_tcp.complete" | "start_tls.complete":
+                self.stream, self.is_reused = details["return_value"], False
+            case "start_tls.started":
+                self.has_tunnel = event.startswith("proxy.")
+            case "send_request_headers.started" if details["request"].method == b"CONNECT":
+                # httpcore omits the brackets around an IPv6 address.
+                details["request"].url.target = str(self._server).encode("idna")
+            case "send_request_headers.started":
+                if self._check_server is not None:
+                    assert self.stream is not None, "the connection is open"
+                    self._check_server(self.stream.get_extra_info("ssl_object").getpeercert(binary_form=True))
+                self.is_sent = True
+                extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
+            case "send_request_body.complete" if self.is_sent:
+                # Allow extra time: the data may still be in local buffers, and the server has yet to process it.
+                extend_deadline(self.scope, HTTP_REQUEST_S_MAX)
+            case "receive_response_headers.failed":
+                # httpcore's closing cannot be cancelled, and would wait for a frozen server to accept the TLS alert.
+                with suppress(OSError):
+                    self._socket.shutdown(socket.SHUT_RDWR)
+            case _:
+                pass
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        for offset in range(0, len(self._body), SEND_BYTES):
+            if offset and await self._has_server_hung_up():
+                # It may have refused the body. httpcore reads the response after this error, but over TLS it could
+                # not do so after a write that really failed.
+                raise httpcore2.WriteError
+            yield self._body[offset : offset + SEND_BYTES]
+            extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
+
+    async def _has_server_hung_up(self) -> bool:
+        """Wait until the socket is writable, and return whether that is because the server has closed it."""
+        poll = select.poll()
+        poll.register(self._socket, select.POLLOUT | _HANG_UP)
+        while not (ready := poll.poll(0)):
+            await self._socket.wait_writable()
+        return ready[0][1] != select.POLLOUT
+
+    async def read_body(self, response: httpx2.Response, bytes_max: int) -> bytes:
+        """Read the body as it was sent, so that a compressed one cannot expand past the limit."""
+        body, announced = bytearray(), int(response.headers.get("content-length", 0))
+        if announced <= bytes_max:
+            assert isinstance(response.stream, httpx2.AsyncByteStream)
+            async for data in response.stream:
+                extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
+                body += data
+                if len(body) > bytes_max:
+                    self.problem = _too_large(bytes_max)
+                    self.scope.cancel()  # Unlike `break`, this unwinds httpcore's generators.
+        if max(announced, len(body)) > bytes_max:
+            self.problem = _too_large(bytes_max)
+            raise httpx2.ReadError(self.problem)
+        return bytes(body)
+
+
+def _too_large(bytes_max: int) -> str:
+    return f"the response exceeds the limit of {bytes_max} bytes"

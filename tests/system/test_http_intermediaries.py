@@ -1,0 +1,162 @@
+"""Our HTTP clients behind the real tinyproxy, and the shop API behind the real nginx."""
+
+import resource
+import signal
+import socket
+import ssl
+import subprocess
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from gateway.backends.delivery import DeliveryStatus
+from gateway.backends.webhook import WebhookBackend
+from gateway.fiscal.client import HttpsTransport, parse_api_address
+from gateway.upstreams.addresses import parse_upstreams
+from gateway.upstreams.settlement import NotSettlementService, SettlementClient, UpstreamUnavailable, parse_upstream
+from mesh.limits import SHOP_CONNECTIONS_MAX
+from mesh.shell.identity.keys import load_identity
+from mesh.web.http import Request, Response
+from mesh.web.server import serve_client
+from tests.programs import PATIENCE_S, eventually
+from tests.system.deployment import start_settlement
+from tests.system.shop import reserved_port
+from tests.system.test_settlement import connected, night, runs_of, send_all, world
+from tests.system.test_stock import Shop
+from tests.unit.gateway.backends.test_webhook import venue_config, write_certificate
+from tests.unit.gateway.test_proxy import environment
+
+__all__ = ["environment", "world"]
+
+NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log {directory}/nginx.log;
+events {{ worker_connections 16384; }}
+http {{
+  access_log off; {temporary}
+  server {{ listen 127.0.0.1:{port} backlog=4096; location / {{ proxy_pass http://127.0.0.1:{shop}; }} }}
+}}"""
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextmanager
+def running(command, port):
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        try:
+            eventually(lambda: process.poll() is not None or is_listening(port))
+            assert process.poll() is None
+            yield
+        finally:
+            process.kill()
+
+
+def free_port():
+    with reserved_port() as port:
+        return port
+
+
+@pytest.fixture
+def use_proxy(environment, monkeypatch):
+    """Return a function that sets `HTTPS_PROXY`. It applies to loopback too, where the test's servers are."""
+    monkeypatch.setattr("gateway.upstreams.proxy._ALWAYS_DIRECT", ())
+    return lambda url: environment(HTTPS_PROXY=url)
+
+
+@pytest.fixture
+def tinyproxy(tmp_path, require_program):
+    """Yield the address and log file of a proxy that requires a password."""
+    port, log, config = free_port(), tmp_path / "proxy.log", tmp_path / "proxy.conf"
+    settings = f'Port {port}\nListen 127.0.0.1\nLogFile "{log}"\nLogLevel Connect\nTimeout 60\nBasicAuth ana hunter-2\n'
+    config.write_text(settings, encoding="utf-8")
+    with running([require_program("tinyproxy"), "-d", "-c", config], port):
+        yield f"127.0.0.1:{port}", log
+
+
+async def test_settlement_over_mutual_tls_through_a_proxy(world, tinyproxy, use_proxy):
+    proxy, log = tinyproxy
+    use_proxy(f"http://ana:hunter%2D2@{proxy}")
+    with world.service() as service:
+        address = service.until("ready")["address"]
+        async with connected(world, "gateway", address) as client:
+            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+        assert log.read_text(encoding="utf-8").count(f"CONNECT {address.removeprefix('https://')} ") == 1
+        identity = load_identity(world.directory / "gateway")
+        with pytest.raises(NotSettlementService, match="revoked"):
+            await SettlementClient(identity, parse_upstream(address), is_revoked=lambda serial: True).heads()
+
+
+async def test_webhook_and_fiscal_requests_through_a_proxy(tmp_path, monkeypatch, nursery, tinyproxy, use_proxy):
+    proxy, log = tinyproxy
+    use_proxy(f"ana:hunter-2@{proxy}")
+    write_certificate(tmp_path / "shop.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "shop.pem"))
+    context, requests = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
+    context.load_cert_chain(tmp_path / "shop.pem")
+
+    async def handle(request):
+        requests.append(request)
+        return Response(200, "text/plain", b"", headers={"connection": "close"})
+
+    listeners = await trio.open_ssl_over_tcp_listeners(0, context, host="127.0.0.1", https_compatible=True)
+    serve = partial(serve_client, handle=handle, refuse=None, body_bytes_max=1000)
+    nursery.start_soon(trio.serve_listeners, serve, listeners)
+    server = f"127.0.0.1:{listeners[0].transport_listener.socket.getsockname()[1]}"
+    backend = WebhookBackend(*parse_upstreams([f"json+https://{server}/taps"]), tmp_path)
+    assert (await backend.deliver(venue_config(), [], 0, 0.0)).kind is DeliveryStatus.ACCEPTED
+    fiscal = HttpsTransport(parse_api_address(f"https://{server}"))
+    assert (await fiscal.send(Request("GET", "/records", {}, b""))).status == 200
+    assert log.read_text(encoding="utf-8").count(f"CONNECT {server} ") == 2
+    assert [(request.path, "proxy-authorization" in request.headers) for request in requests] == [
+        ("/taps", False),
+        ("/records", False),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [
+        ("http://{proxy}", r"the proxy http://127\S+ \(HTTPS_PROXY\) answers '407 .*user name and password"),
+        ("http://ana:hunter-3@{proxy}", r"the proxy .* answers '40[17] .*user name and password"),
+        ("http://ana:hunter-2@{proxy}", r"the proxy .* answers '50\d .*NO_PROXY"),
+        ("http://ana:hunter-2@{nobody}", r"the proxy .* is unavailable: Connection refused"),
+        ("socks5://ana:hunter-2@{proxy}", r"HTTPS_PROXY=.* is not supported"),
+    ],
+)
+async def test_proxy_failure_names_the_proxy_and_nothing_has_arrived(world, tinyproxy, use_proxy, url, message):
+    with reserved_port() as port:
+        nobody = f"127.0.0.1:{port}"
+        use_proxy(url.format(proxy=tinyproxy[0], nobody=nobody))
+        with pytest.raises(UpstreamUnavailable, match=message) as raised:
+            await world.client("gateway", f"https://{nobody}").heads()
+        failure = await HttpsTransport(parse_api_address(f"https://{nobody}")).send(Request("GET", "/", {}, b""))
+    assert not failure.may_have_arrived
+    assert "hunter" not in f"{raised.value} {failure.message}"
+
+
+@pytest.mark.full
+def test_shop_rush_through_nginx_is_answered(world, tmp_path, require_program):
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 16_384)), hard))  # nginx inherits it.
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(world.directory / "settlement", "--shop", "0"))
+        shop, port = Shop(service.first("shop")), free_port()
+        service.first("ready")
+        kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+        temporary = " ".join(f"{kind}_temp_path {tmp_path};" for kind in kinds)
+        config = tmp_path / "nginx.conf"
+        config.write_text(NGINX.format(directory=tmp_path, temporary=temporary, port=port, shop=shop.port), "utf-8")
+        stack.enter_context(running([require_program("nginx"), "-e", "stderr", "-c", config], port))
+        service.process.send_signal(signal.SIGSTOP)  # All requests then arrive at once.
+        clients = []
+        for number in range(3 * SHOP_CONNECTIONS_MAX):
+            clients.append(stack.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE_S)))
+            head = f"DELETE /v1/orders/web-{number} HTTP/1.1\r\nhost: shop\r\nauthorization: Bearer {shop.secret}"
+            clients[-1].sendall(f"{head}\r\n\r\n".encode())
+        service.process.send_signal(signal.SIGCONT)
+        statuses = [int(client.recv(4096).split()[1]) for client in clients]
+    assert set(statuses) <= {200, 503}
+    assert statuses.count(200) >= 2 * SHOP_CONNECTIONS_MAX
