@@ -93,6 +93,7 @@ class _Process:
         return int(self.listeners[0].socket.getsockname()[1])
 
     async def run(self, new_epoch: bool) -> NoReturn:
+        write = partial(self.store.write, self.identity.certificate, self._report_from_thread, self._stand_by)
         pause_s = 0.0
         while True:
             try:
@@ -100,7 +101,7 @@ class _Process:
                     standing_by = trio.CancelScope()
                     nursery.start_soon(self._close_connections, standing_by)
                     await trio.sleep(pause_s)
-                    async with self.store.write(self._report_from_thread, self._stand_by, new_epoch=new_epoch) as held:
+                    async with write(new_epoch=new_epoch) as held:
                         new_epoch = False
                         standing_by.cancel()
                         await self._serve(held)

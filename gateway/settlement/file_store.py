@@ -17,7 +17,7 @@ from gateway.settlement.schema import create_missing_tables
 from gateway.settlement.sqlite_store import SqliteLedger, SqliteRows
 from gateway.settlement.store import ActiveLedger
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.monitoring.monitor import Monitor
 
 MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
@@ -59,7 +59,12 @@ class FileStore:
 
     @asynccontextmanager
     async def write(
-        self, report: Callable[[str], None], on_waiting: Callable[[str], None], *, new_epoch: bool
+        self,
+        service: DeviceCertificate,
+        report: Callable[[str], None],
+        on_waiting: Callable[[str], None],
+        *,
+        new_epoch: bool,
     ) -> AsyncIterator[ActiveLedger]:
         def open_ledger() -> SqliteLedger:
             if (warning := self.warning()) is not None:

@@ -11,7 +11,7 @@ from typing import Protocol
 from gateway.settlement.contacts import ContactLog
 from gateway.settlement.rows import LedgerRows
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.monitoring.monitor import Monitor
 
 
@@ -60,7 +60,12 @@ class LedgerStore(Protocol):
         ...
 
     def write(
-        self, report: Callable[[str], None], on_waiting: Callable[[str], None], *, new_epoch: bool
+        self,
+        service: DeviceCertificate,
+        report: Callable[[str], None],
+        on_waiting: Callable[[str], None],
+        *,
+        new_epoch: bool,
     ) -> AbstractAsyncContextManager[ActiveLedger]:
         """Wait until this process is the only writer, and open or create the ledger. Needs the directory's lock.
 

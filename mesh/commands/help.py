@@ -111,6 +111,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh settlement stock --dir ./settlement --csv stock.csv",
         "tapmesh settlement verify --dir ./settlement",
         "tapmesh settlement backup friday.db --dir ./settlement",
+        "tapmesh settlement migrate --dir ./settlement",
     ),
     "stock": ("tapmesh stock deliver stock.csv --venue ./event", "tapmesh stock show --venue ./event"),
     "staff": ("tapmesh staff publish staff.csv --venue ./event", "tapmesh staff show --venue ./event"),

@@ -30,7 +30,7 @@ POLL_S: Final = 0.5
 _RELEASE_S: Final = 2.0
 _ACQUIRE: Final = """
 UPDATE {schema}.lease
-SET generation = generation + 1, holder = %s, expires = clock_timestamp() + make_interval(secs => %s)
+SET generation = generation + 1, holder = %s, identity = %s, expires = clock_timestamp() + make_interval(secs => %s)
 WHERE name = (
     SELECT name FROM {schema}.lease WHERE name = %s AND (expires < clock_timestamp() OR holder = %s)
     FOR UPDATE SKIP LOCKED
@@ -57,6 +57,8 @@ class Lease:
         self._holder = f"process {os.getpid()} on {socket.gethostname()} ({secrets.token_hex(8)})"
         self._is_prepared = self._has_logged_in = False
         self._expires = -math.inf
+        self.identity = ""
+        """Who the process acts as. Processes that run at the same time must agree on it."""
         self.generation = 0
         """The number of times that any process has acquired the lease, as of this one's turn."""
         self.details: Callable[[], dict[str, Any]] = dict
@@ -99,19 +101,27 @@ class Lease:
             if not self._is_prepared:
                 await session.run(partial(create_ledger, session), 3 * LEASE_S)  # Long enough to try many hosts.
                 self._is_prepared = self._has_logged_in = True
-            began, values = trio.current_time(), (self._holder, LEASE_S, self._name, self._holder)
+            began, values = trio.current_time(), (self._holder, self.identity, LEASE_S, self._name, self._holder)
             if acquired := await session.run(partial(session.execute, _ACQUIRE, values), LEASE_S):
                 ((self.generation, details),) = acquired
                 self._expires, self.details = began + LEASE_S, details.copy
                 return None
-            query = "SELECT holder, expires < clock_timestamp() FROM {schema}.lease WHERE name = %s"
-            ((holder, is_expired),) = await session.run(partial(session.execute, query, (self._name,)), LEASE_S)
+            query = "SELECT holder, identity, expires < clock_timestamp() FROM {schema}.lease WHERE name = %s"
+            ((holder, identity, is_expired),) = await session.run(
+                partial(session.execute, query, (self._name,)), LEASE_S
+            )
         except LedgerUnavailable:
             session.close()  # The address may lead to a new primary by now.
             raise
         if is_expired or holder == self._holder:  # The row is locked by a commit in progress.
             raise LedgerUnavailable(f"a takeover is in progress, or {self._database} waits for a synchronous standby")
-        return str(holder).rpartition(" (")[0]
+        process = str(holder).rpartition(" (")[0]
+        if identity and self.identity and identity != self.identity:
+            raise LocalError(
+                f"{process} uses this ledger as {identity}, but this directory is {self.identity}. Nothing was "
+                f"started: a standby must run on a copy of the active service's directory"
+            )
+        return process
 
     async def keep(self) -> NoReturn:
         """Renew the lease until cancelled, or raise `LedgerUnavailable`."""

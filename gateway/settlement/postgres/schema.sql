@@ -7,7 +7,7 @@ CREATE TABLE {schema}.store (
 );
 CREATE TABLE {schema}.lease (
     name text PRIMARY KEY, generation bigint NOT NULL DEFAULT 0, holder text NOT NULL DEFAULT '',
-    expires timestamptz NOT NULL DEFAULT '-infinity', details jsonb NOT NULL DEFAULT '{}'
+    identity text NOT NULL DEFAULT '', expires timestamptz NOT NULL DEFAULT '-infinity', details jsonb NOT NULL DEFAULT '{}'
 );
 INSERT INTO {schema}.lease (name) VALUES ('settlement');
 

@@ -23,7 +23,7 @@ from gateway.settlement.postgres.transfer import export_ledger
 from gateway.settlement.rows import LedgerRows, LedgerUnavailable
 from gateway.settlement.store import ActiveLedger
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.monitoring.monitor import Monitor
 
@@ -94,8 +94,15 @@ class PostgresStore:
 
     @asynccontextmanager
     async def write(
-        self, report: Callable[[str], None], on_waiting: Callable[[str], None], *, new_epoch: bool
+        self,
+        service: DeviceCertificate,
+        report: Callable[[str], None],
+        on_waiting: Callable[[str], None],
+        *,
+        new_epoch: bool,
     ) -> AsyncIterator[ActiveLedger]:
+        # Sales would not count as settled after a takeover by another service: the first one's signature is awaited.
+        self._lease.identity = f"{service.name!r}, serial {service.serial}"
         async with self.sole_writer(on_waiting) as session:
             contacts = ContactLog(decode_contacts(self._lease.details()))
             self._lease.details = lambda: encode_contacts(contacts.last_ms)
