@@ -50,6 +50,7 @@ def run_in_journal(monkeypatch, arguments):
         return journal.read().splitlines()
 
 
+@pytest.mark.proves("C13")
 def test_every_json_event_has_a_utc_time_and_a_level(node, monkeypatch):
     monkeypatch.setenv("TZ", "Asia/Tokyo")
     began = datetime.now(UTC).replace(microsecond=0)

@@ -76,6 +76,7 @@ def test_port_is_a_setting_and_a_taken_one_is_named(tmp_path):
     assert f"cannot serve metrics on {address} (Address already in use); nothing was started" in refused.stderr
 
 
+@pytest.mark.proves("C13")
 def test_gateway_backlog_keeps_its_age_across_a_restart_and_clears_when_the_service_returns(tmp_path, lint_metrics):
     venue = own_venue()
     bar, service = Bar(venue, tmp_path), Enrolled(venue, tmp_path, "Ledger", Role.SETTLEMENT)
@@ -138,6 +139,7 @@ def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_toke
     lint_metrics(scrape)
 
 
+@pytest.mark.proves("C13")
 def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path, stack, lint_metrics):
     office = create_office(tmp_path / "office")
     reader = Reader(enrol(office, "Bar A", "reader", "till"), stack)

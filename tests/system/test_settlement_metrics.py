@@ -51,6 +51,7 @@ def test_service_reports_its_ledger_and_its_gateways(bar, ledger, lint_metrics):
     lint_metrics(scrape)
 
 
+@pytest.mark.proves("C13")
 @pytest.mark.full
 def test_readiness_follows_the_lease_and_a_scrape_survives_the_database(
     bar, ledger, tmp_path, stack, require_program, lint_metrics
