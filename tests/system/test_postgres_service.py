@@ -58,7 +58,7 @@ def reports(home):
     status, night = (
         json.loads(run(TAPMESH, *words, home, "--json").stdout) for words in (["status"], ["night", "--dir"])
     )
-    return results, status["settlement"]["ledger"], night
+    return results, status["settlement"]["ledger"], night | {"unix_ms": 0}
 
 
 @pytest.mark.full
