@@ -48,6 +48,9 @@ class MemoryRows:
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
         return [row for _, row in sorted(self._tables[kind].items())]
 
+    def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
+        return sorted((log for log in self.held(rows.LogRow) if log.changed >= changed), key=lambda log: log.changed)
+
     def keep(self, row: rows.WritableRow) -> None:
         self._tables[type(row)][row[: KEY_FIELDS.get(type(row))]] = row
 

@@ -179,6 +179,10 @@ class LedgerRows(Protocol):
         """Return all rows of one type. Logs and heads are sorted by number."""
         ...
 
+    def logs_changed_from(self, changed: int) -> list[LogRow]:
+        """Return the logs whose change number is at least `changed`, sorted by it."""
+        ...
+
     def keep(self, row: WritableRow) -> None:
         """Insert a row, replacing any row with the same key."""
         ...

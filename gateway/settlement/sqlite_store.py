@@ -108,6 +108,10 @@ class SqliteRows:
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
         return [kind._make(row) for row in database.select(self._db, _SELECT_ALL[kind])]
 
+    def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
+        query = "SELECT * FROM log WHERE changed >= ? ORDER BY changed"
+        return [rows.LogRow._make(row) for row in database.select(self._db, query, (changed,))]
+
     def keep(self, row: rows.WritableRow) -> None:
         self._db.execute(_UPSERT[type(row)], row)
 

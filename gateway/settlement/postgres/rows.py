@@ -86,6 +86,10 @@ class PostgresRows:
         order = {"shop_order": "place", "rules": "number", "revocation": "body"}.get(table, key)
         return [kind._make(row) for row in self._run(f"SELECT * FROM {{schema}}.{table} ORDER BY {order}", ())]
 
+    def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
+        query = "SELECT * FROM {schema}.log WHERE changed >= %s ORDER BY changed"
+        return [rows.LogRow._make(row) for row in self._run(query, (changed,))]
+
     def keep(self, row: rows.WritableRow) -> None:
         table, key, columns = _TABLES[type(row)]
         updates = ", ".join(f"{column} = excluded.{column}" for column in columns.split())

@@ -9,7 +9,10 @@ CREATE TABLE {schema}.lease (
     name text PRIMARY KEY, generation bigint NOT NULL DEFAULT 0, holder text NOT NULL DEFAULT '',
     identity text NOT NULL DEFAULT '', expires timestamptz NOT NULL DEFAULT '-infinity', details jsonb NOT NULL DEFAULT '{}'
 );
-INSERT INTO {schema}.lease (name) VALUES ('settlement');
+INSERT INTO {schema}.lease (name) VALUES ('settlement'), ('fiscal');
+CREATE TABLE {schema}.fiscal_acknowledgement (
+    register text PRIMARY KEY, receipt bigint NOT NULL, turn bigint NOT NULL, body bytea NOT NULL
+);
 
 CREATE TABLE {schema}.log (
     number bigint PRIMARY KEY, log_id bytea NOT NULL UNIQUE, genesis bytea NOT NULL, contested_from bigint,
