@@ -202,6 +202,26 @@ def test_service_waits_for_a_database_that_is_down(home, require_program):
             stop(service)
 
 
+@pytest.mark.full
+def test_doctor_checks_that_commits_are_durable(home, require_program):
+    def diagnosis():
+        checks = json.loads(run(TAPMESH, "doctor", "--dir", home, "--json").stdout)["checks"]
+        (check,) = (check for check in checks if check["name"] == "ledger")
+        return check["outcome"], check["found"]
+
+    with postgres(require_program) as server:
+        configure(home, server.address())
+        results = [diagnosis()]
+        for setting in ("fsync = on", "synchronous_standby_names = 'replica'"):
+            server.execute(f"ALTER SYSTEM SET {setting}")
+            server.stop()
+            server.start()
+            results.append(diagnosis())
+    results.append(diagnosis())
+    assert [verdict for verdict, _ in results] == ["bad", "remark", "good", "bad"]
+    assert "is not available" in results[-1][1]
+
+
 @pytest.mark.parametrize(
     ("address", "message"),
     [

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -30,6 +30,13 @@ from mesh.shell.monitoring.monitor import Monitor
 SETTLEMENT_LEASE: Final = "settlement"
 
 
+class Durability(NamedTuple):
+    """The server's settings that decide what a commit survives."""
+
+    syncs_disk: bool
+    waits_for_replica: bool
+
+
 class PostgresStore:
     """Implements :class:`gateway.settlement.store.LedgerStore`."""
 
@@ -49,6 +56,11 @@ class PostgresStore:
     def exists(self) -> bool:
         with closing(Snapshot(self.database)) as snapshot:
             return has_ledger(snapshot)
+
+    def durability(self) -> Durability:
+        query = "SELECT current_setting('fsync')::bool, current_setting('synchronous_standby_names') <> ''"
+        with closing(Snapshot(self.database)) as snapshot:
+            return Durability(*snapshot.execute(query)[0])
 
     def warning(self) -> str | None:
         return None

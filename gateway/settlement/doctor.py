@@ -1,0 +1,34 @@
+"""The `tapmesh doctor` check of a settlement service's database."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.settlement.opening import configured_database
+from mesh.core.kinds import Role
+from mesh.errors import LocalError, TapmeshError
+from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.shell.identity.keys import Identity
+
+_NAME: Final = "ledger"
+
+
+def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
+    """Connect to the database of the setting `ledger`, and check that its commits are durable."""
+    identity = device.identity
+    if not isinstance(identity, Identity) or isinstance(device.settings, LocalError):
+        return []  # Other checks report these.
+    try:
+        store = configured_database(device.directory, identity.root) if device.has_role(Role.SETTLEMENT) else None
+        if store is None:
+            return []
+        found = f"in {store}" if store.exists() else f"will be created in {store}"
+        durability = store.durability()
+    except TapmeshError as error:
+        return [from_error(_NAME, error)]
+    if not durability.syncs_disk:
+        return [Diagnosis(_NAME, Severity.BAD, f"{found}; a power cut can corrupt that server", "set fsync = on")]
+    if not durability.waits_for_replica:
+        found += "; no synchronous replica is configured, so a failover or a lost disk loses the newest commits"
+        return [Diagnosis(_NAME, Severity.REMARK, found, "see docs/operating/postgresql.md")]
+    return [Diagnosis(_NAME, Severity.GOOD, f"{found}, with synchronous replication")]
