@@ -11,8 +11,8 @@ from typing import Final
 
 HIDDEN: Final = "***"
 PUBLIC_PARAMETERS: Final = frozenset(
-    "application_name connect_timeout dbname host hostaddr options passfile port service sslcert sslkey sslmode "
-    "sslrootcert target_session_attrs user".split()
+    "application_name connect_timeout dbname host hostaddr options passfile password_file port service sslcert sslkey "
+    "sslmode sslrootcert target_session_attrs user".split()
 )
 """Query parameters whose values may be shown. Any other may be a token."""
 _SCHEME: Final = re.compile(r"\s*(?:jdbc:)?[\w+.-]+://")

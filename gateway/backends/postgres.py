@@ -7,15 +7,10 @@ the thread. All state is local to the transaction, as PgBouncer's transaction mo
 
 from __future__ import annotations
 
-import logging
-import os
 import secrets
-import socket
-import threading
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -25,14 +20,14 @@ from gateway.backends.postgres_tables import TAPS, EventTable
 from gateway.backends.postgres_venue_column import VenueColumn
 from gateway.backends.sale_event import AnyEvent
 from gateway.upstreams.postgres import PostgresAddress
-from mesh.redaction import redact
+from gateway.upstreams.postgres_connection import InterruptibleConnection, describe_error
+from mesh.errors import LocalError
 from mesh.views.config.document import VenueConfig
 
 if TYPE_CHECKING:
     import psycopg
 
 BATCH_TIMEOUT_S: Final = 30.0
-CONNECT_S: Final = 10
 LOCK_MS: Final = 5_000
 STATEMENT_MS: Final = 20_000
 _THREADS_MAX: Final = 4
@@ -56,41 +51,14 @@ _TIMEOUTS: Final = ("55P03", "57014")
 _KEPT: Final = "Everything stays queued here meanwhile"
 
 
-class _Session:
-    """A connection used by one thread at a time. After `abort`, its last user closes it."""
+class _Session(InterruptibleConnection):
+    has_sent_rows = False
+    """True if the current transaction got as far as its rows. An earlier failure is an outage."""
+    has_keepalive = False
 
-    def __init__(self) -> None:
-        self.connection: psycopg.Connection[Any] | None = None
-        self.has_sent_rows = False
-        """True if the current transaction got as far as its rows. An earlier failure is an outage."""
-        self._lock = threading.Lock()
-        self._in_use = False
-        self.is_aborted = False
-
-    def __enter__(self) -> None:
-        with self._lock:
-            self._in_use = True
-
-    def __exit__(self, *_: object) -> None:
-        with self._lock:
-            self._in_use = False
-            if self.is_aborted:
-                self.disconnect()
-
-    def abort(self) -> None:
-        """End the session from another thread, interrupting any wait for the server."""
-        with self._lock:
-            self.is_aborted = True
-            if not self._in_use:
-                self.disconnect()
-            elif self.connection is not None and not self.connection.closed:
-                with suppress(OSError), socket.socket(fileno=os.dup(self.connection.fileno())) as connected:
-                    connected.shutdown(socket.SHUT_RDWR)
-
-    def disconnect(self) -> None:
-        """Close the connection. No other thread may be using it."""
-        if self.connection is not None:
-            self.connection.close()
+    def connect(self) -> BackendResponse:
+        self.open()
+        return BackendResponse(DeliveryStatus.ACCEPTED)
 
 
 class PostgresBackend:
@@ -103,7 +71,7 @@ class PostgresBackend:
         self._address = address
         self._table = table
         self._venue_column = VenueColumn(table)
-        self._session = _Session()
+        self._session = _Session(address)
         self._threads = trio.CapacityLimiter(_THREADS_MAX)
         self._lock_id = secrets.randbits(63)
         """An advisory lock that allows one transaction at a time: no timeout ends a COMMIT that waits for a replica."""
@@ -112,21 +80,37 @@ class PostgresBackend:
         self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Write one batch if the database is still at `checkpoint`. Failures are returned, not raised."""
-        session = self._session
-        session.has_sent_rows = False
-        write = partial(self._write, session, events, config.currency.code, checkpoint)
-        with trio.move_on_after(BATCH_TIMEOUT_S):
-            return await trio.to_thread.run_sync(write, abandon_on_cancel=True, limiter=self._threads)
-        await self.close()
-        text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
-        return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
+        was_connected = self._session.has_connected
+        while True:
+            session = self._session
+            response = await self._attempt(session, partial(self._transact, session, events, config, checkpoint))
+            is_stale = was_connected and session.is_broken and response.kind is not DeliveryStatus.TIMED_OUT
+            if session.is_broken or response.is_outage or response.kind is DeliveryStatus.MISCONFIGURED:
+                await self.close()  # The address may lead to a new primary by now.
+            if not is_stale:
+                return response
+            was_connected = False
 
     async def close(self) -> None:
         """Close the connection, aborting any transaction in progress."""
-        session, self._session = self._session, _Session()
-        session.abort()
+        session, self._session = self._session, _Session(self._address)
+        session.close()
 
-    def _write(self, session: _Session, events: Sequence[AnyEvent], currency: str, checkpoint: str) -> BackendResponse:
+    async def _attempt(self, session: _Session, transact: Callable[[], BackendResponse]) -> BackendResponse:
+        """Connect if necessary, and write. The time spent on dead hosts does not count towards the deadline."""
+        run = partial(trio.to_thread.run_sync, self._catch_errors, abandon_on_cancel=True, limiter=self._threads)
+        session.has_sent_rows = False
+        if not session.has_connected:
+            connected = await run(session, session.connect)
+            if connected.kind is not DeliveryStatus.ACCEPTED:
+                return connected
+        with trio.move_on_after(BATCH_TIMEOUT_S):
+            return await run(session, transact)
+        session.abort()
+        text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
+        return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
+
+    def _catch_errors(self, session: _Session, work: Callable[[], BackendResponse]) -> BackendResponse:
         try:
             import psycopg  # noqa: PLC0415  (optional dependency)
         except ImportError:
@@ -134,44 +118,22 @@ class PostgresBackend:
                 f"needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
                 f"this program again. {_KEPT}"
             )
-        # psycopg's warnings would duplicate the errors that this method returns.
-        logging.getLogger("psycopg").setLevel(logging.ERROR)
-        with session:
-            while True:
-                was_open = session.connection is not None and not session.connection.closed
-                session.has_sent_rows = False
-                try:
-                    return self._transact(session, events, currency, checkpoint)
-                except UnicodeError:
-                    return self._misconfigured(f"has an invalid host name or encoding. {_KEPT}")
-                except psycopg.Error as error:
-                    response = self._classify_error(error, has_sent_rows=session.has_sent_rows)
-                    is_stale = was_open and session.connection is not None and session.connection.broken
-                    if not response.may_be_bad_record:
-                        session.disconnect()  # The address may lead to a new primary by now.
-                    if not is_stale or session.is_aborted:
-                        return response
-
-    def _connect(self, session: _Session) -> psycopg.Connection[Any]:
-        import psycopg  # noqa: PLC0415
-
-        if session.connection is None or session.connection.closed:
-            session.disconnect()
-            session.connection = psycopg.connect(
-                self._address.conninfo,
-                connect_timeout=CONNECT_S,
-                application_name="tapmesh",
-                client_encoding="UTF8",  # The server then rejects only the rows that it cannot convert.
-                autocommit=True,
-                prepare_threshold=None,  # Connection poolers may not support prepared statements.
-            )
-            session.connection.execute(_KEEPALIVE, (session.connection.info.backend_pid,))
-        return session.connection
+        try:
+            return work()
+        except LocalError as error:
+            return BackendResponse(DeliveryStatus.MISCONFIGURED, f"{error}. {_KEPT}")
+        except UnicodeError:
+            return self._misconfigured(f"has an invalid encoding. {_KEPT}")
+        except psycopg.Error as error:
+            return self._classify_error(error, has_sent_rows=session.has_sent_rows)
 
     def _transact(
-        self, session: _Session, events: Sequence[AnyEvent], currency: str, checkpoint: str
+        self, session: _Session, events: Sequence[AnyEvent], config: VenueConfig, checkpoint: str
     ) -> BackendResponse:
-        connection, table = self._connect(session), self._table
+        connection, table, currency = session.open(), self._table, config.currency.code
+        if not session.has_keepalive:
+            connection.execute(_KEEPALIVE, (connection.info.backend_pid,))
+            session.has_keepalive = True
         self._venue_column.migrate(connection)
         with connection.transaction():
             begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id, table.name))
@@ -207,17 +169,14 @@ class PostgresBackend:
         """Classify an error, and say what the operator can do."""
         import psycopg  # noqa: PLC0415
 
-        state, message = error.sqlstate or "", error.diag.message_primary or str(error).strip() or "no reason"
-        detail = redact(message, *self._address.secrets).partition("\n")[0]
+        state, detail = error.sqlstate or "", describe_error(error, self._address)
         table, is_outage = self._table, not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
             text = f"{self._address} rejects the batch ({detail}). {_KEPT}"
             return BackendResponse(DeliveryStatus.REFUSED, text)
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
-                cause = detail.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
-                remedy = "percent-encode special characters, or use a passfile"
-                return self._misconfigured(f"is not a valid address ({cause}): {remedy}. {_KEPT}")
+                return self._misconfigured(f"is not a valid address ({detail}). {_KEPT}")
             case psycopg.errors.InsufficientPrivilege() if "schema" in detail or "database" in detail:
                 grant = _GRANT.format(tables=f"{table.name}, tapmesh_cursor")
                 remedy = f"ask the owner to run this once:\n{table.definition};\n{CURSOR_TABLE};\n{grant}"

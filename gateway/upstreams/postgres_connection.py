@@ -1,0 +1,126 @@
+"""Connecting to PostgreSQL, for the backend and the ledger. psycopg is optional, so it is imported on first use."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from gateway.upstreams.postgres import PostgresAddress
+from mesh.errors import LocalError
+from mesh.redaction import redact
+from mesh.shell.system.files import read_secret_lines
+
+if TYPE_CHECKING:
+    import psycopg
+
+CONNECT_S: Final = 10
+"""The default time for connecting, divided among the hosts. libpq gives each at least 2 seconds."""
+_INTERRUPT_S: Final = 1.0
+
+
+def connection_parameters(address: PostgresAddress, defaults: Mapping[str, str]) -> dict[str, Any]:
+    """Return libpq's parameters. The address overrides `defaults`, which override those of this function.
+
+    Raises `LocalError` if the address is invalid or its password file is unusable.
+    """
+    import psycopg  # noqa: PLC0415
+
+    try:
+        given: dict[str, Any] = psycopg.conninfo.conninfo_to_dict(address.libpq_uri)
+    except (psycopg.Error, UnicodeError) as error:
+        # libpq quotes the bad part, which may be half a password.
+        cause = "not UTF-8" if isinstance(error, UnicodeError) else str(error).partition('"')[0].rstrip(": ")
+        remedy = "percent-encode special characters, or use password_file"
+        raise LocalError(f"{address} is not a valid address ({cause}): {remedy}") from None
+    hosts = 1 + max(given.get(name, "").count(",") for name in ("host", "hostaddr"))
+    parameters = {"application_name": "tapmesh", "connect_timeout": str(max(2, CONNECT_S // hosts))}
+    if hosts > 1:
+        parameters["target_session_attrs"] = "read-write"
+    parameters |= {**defaults, **given}
+    if (path := address.password_file) is not None:
+        lines = read_secret_lines(path, meaning=f"the password for {address}")
+        if len(lines) != 1:
+            raise LocalError(f"{path} must contain one line, with the password for {address}")
+        parameters["password"] = lines[0]
+    parameters["client_encoding"] = "UTF8"  # The server then rejects only the rows that it cannot convert.
+    return parameters
+
+
+def describe_error(error: psycopg.Error, address: PostgresAddress) -> str:
+    """Return an error's cause in one line, without secrets. If several hosts failed, it has the cause of each."""
+    lines = redact(error.diag.message_primary or str(error).strip() or "no reason", *address.secrets).split("\n")
+    attempts = [line.removeprefix("- ") for line in lines if line.startswith("- host: ")]
+    return " ".join("; ".join(attempts or lines[:1]).split())
+
+
+class InterruptibleConnection:
+    """One connection in autocommit mode, which opens on first use and never reconnects.
+
+    One thread may use it at a time. Any thread may abort or close it.
+    """
+
+    def __init__(self, address: PostgresAddress, defaults: Mapping[str, str] | None = None) -> None:
+        self._address = address
+        self._defaults = defaults or {}
+        self._connection: psycopg.Connection[Any] | None = None
+        self._lock = threading.Lock()
+        self._is_aborted = False
+
+    @property
+    def has_connected(self) -> bool:
+        return self._connection is not None
+
+    @property
+    def is_broken(self) -> bool:
+        return self._is_aborted or (self._connection is not None and self._connection.closed)
+
+    def open(self) -> psycopg.Connection[Any]:
+        """Return the connection. Raises `psycopg.Error`, or `LocalError` as :func:`connection_parameters` does."""
+        import psycopg  # noqa: PLC0415
+
+        if self._connection is None and not self._is_aborted:
+            logging.getLogger("psycopg").setLevel(logging.ERROR)  # Its warnings would duplicate our errors.
+            parameters = connection_parameters(self._address, self._defaults)
+            try:
+                # Connection poolers may not support prepared statements.
+                connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+            except UnicodeError:
+                raise LocalError(f"{self._address} has an invalid host name") from None
+            with self._lock:
+                self._connection = connection
+                if self._is_aborted:
+                    connection.close()
+        if self._connection is None or self._is_aborted:
+            raise psycopg.OperationalError("the connection was closed")
+        return self._connection
+
+    def abort(self) -> None:
+        """Make all further use fail, and interrupt any wait for the server. No statement is cancelled."""
+        with self._lock:
+            self._is_aborted = True
+            if self._connection is not None:
+                import psycopg  # noqa: PLC0415
+
+                with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
+                    copy.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """Disconnect, which rolls back an open transaction. A statement in another thread is interrupted first."""
+        with self._lock:
+            self._is_aborted, connection = True, self._connection
+        if connection is None:
+            return
+        if not connection.lock.acquire(blocking=False):
+            self.abort()
+            if not connection.lock.acquire(timeout=_INTERRUPT_S):
+                return  # The server has seen the disconnection, and garbage collection frees the rest.
+        try:
+            with self._lock:
+                connection.close()
+        finally:
+            connection.lock.release()

@@ -1,0 +1,73 @@
+"""The PostgreSQL backend with several listed hosts, and with a password from a mounted file."""
+
+import socket
+from urllib.parse import quote
+
+import pytest
+import trio
+
+from gateway.backends.delivery import DeliveryStatus
+from gateway.backends.notices import BackendRolledBack
+from gateway.backends.postgres import BATCH_TIMEOUT_S, PostgresBackend
+from gateway.upstreams.postgres import parse_postgres_address
+from tests.system.test_backend_postgres import server, tap, tell
+from tests.system.test_backend_recovery import gateway
+
+__all__ = ["server"]
+pytestmark = pytest.mark.full
+
+
+def host_of(server):
+    return f"{quote(server.address().partition('host=')[2], safe='')}:5432"
+
+
+@pytest.mark.proves("C7")
+async def test_delivery_follows_the_primary_from_one_listed_host_to_the_other(server, tmp_path):
+    with server.replica() as replica:
+        async with gateway(tmp_path / "a", f"postgresql://owner@{host_of(replica)},{host_of(server)}/shop") as gate:
+            await gate.deliver(1, 2)
+            replica.lag()
+            await gate.deliver(3)
+            server.stop()
+            replica.start()
+            await gate.top_up(4)
+            await gate.worker.run_round()
+            assert "read-only" in gate.worker.last_error and "No such file" in gate.worker.last_error
+            replica.execute("SELECT pg_promote()")
+            await gate.deliver(5)
+            assert replica.execute("SELECT sum(amount) FROM tapmesh_tap") == [(15,)]
+            assert len(gate.noticed(BackendRolledBack)) == 1 and await gate.worker.dead_letter_ids() == []
+
+
+async def test_time_spent_on_a_silent_host_does_not_count_towards_the_batch(server, nursery, mock_clock):
+    async def stall(listener):
+        connection, _ = await trio.to_thread.run_sync(listener.accept)
+        with connection:
+            mock_clock.jump(2 * BATCH_TIMEOUT_S)
+            await trio.lowlevel.checkpoint()
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        nursery.start_soon(stall, silent)
+        hosts = f"127.0.0.1:{silent.getsockname()[1]},{host_of(server)}"
+        table = PostgresBackend(parse_postgres_address(f"postgresql://owner@{hosts}/shop"))
+        assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
+        await table.close()
+
+
+async def test_password_comes_from_a_mounted_file_and_may_change(server, tmp_path):
+    ((rules,),) = server.execute("CREATE USER taps SUPERUSER PASSWORD 'right: one'", "SHOW hba_file")
+    await trio.Path(rules).write_text("local all taps scram-sha-256\nlocal all all trust\n", encoding="utf-8")
+    server.stop()
+    server.start()
+    link, mounted = tmp_path / "password", tmp_path / "..data"
+    link.symlink_to(mounted)
+    table = PostgresBackend(parse_postgres_address(f"{server.address('taps')}&password_file={link}"))
+    missing = await tell(table, tap("a", 650))
+    assert missing.kind is DeliveryStatus.MISCONFIGURED and str(link) in missing.message
+    mounted.touch(0o644)
+    mounted.write_text("hunter2\n", encoding="utf-8")
+    wrong = await tell(table, tap("a", 650))
+    assert wrong.is_outage and "authentication failed" in wrong.message and "hunter2" not in wrong.message
+    mounted.write_text("right: one\n", encoding="utf-8")
+    assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
+    await table.close()
