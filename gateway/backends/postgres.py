@@ -57,8 +57,8 @@ class _Session(InterruptibleConnection):
     has_keepalive = False
 
     def connect(self) -> BackendResponse:
-        self.open()
-        return BackendResponse(DeliveryStatus.ACCEPTED)
+        with self.use():
+            return BackendResponse(DeliveryStatus.ACCEPTED)
 
 
 class PostgresBackend:
@@ -106,7 +106,7 @@ class PostgresBackend:
                 return connected
         with trio.move_on_after(BATCH_TIMEOUT_S):
             return await run(session, transact)
-        session.abort()
+        session.close()
         text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
         return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
 
@@ -130,12 +130,13 @@ class PostgresBackend:
     def _transact(
         self, session: _Session, events: Sequence[AnyEvent], config: VenueConfig, checkpoint: str
     ) -> BackendResponse:
-        connection, table, currency = session.open(), self._table, config.currency.code
-        if not session.has_keepalive:
-            connection.execute(_KEEPALIVE, (connection.info.backend_pid,))
-            session.has_keepalive = True
-        self._venue_column.migrate(connection)
-        with connection.transaction():
+        table, currency = self._table, config.currency.code
+        with session.use() as connection:
+            if not session.has_keepalive:
+                connection.execute(_KEEPALIVE, (connection.info.backend_pid,))
+                session.has_keepalive = True
+            self._venue_column.migrate(connection)
+        with session.use() as connection, connection.transaction():
             begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id, table.name))
             ((*_, has_lock, lacks_table, may_add_cursor),) = begun
             if not has_lock:

@@ -6,8 +6,8 @@ import logging
 import os
 import socket
 import threading
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.upstreams.postgres import PostgresAddress
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 CONNECT_S: Final = 10
 """The default time for connecting, divided among the hosts. libpq gives each at least 2 seconds."""
-_INTERRUPT_S: Final = 1.0
 
 
 def connection_parameters(address: PostgresAddress, defaults: Mapping[str, str]) -> dict[str, Any]:
@@ -61,7 +60,7 @@ def describe_error(error: psycopg.Error, address: PostgresAddress) -> str:
 class InterruptibleConnection:
     """One connection in autocommit mode, which opens on first use and never reconnects.
 
-    One thread may use it at a time. Any thread may abort or close it.
+    One thread may use it at a time; any thread may call :meth:`close`. `defaults` are libpq parameters.
     """
 
     def __init__(self, address: PostgresAddress, defaults: Mapping[str, str] | None = None) -> None:
@@ -69,7 +68,8 @@ class InterruptibleConnection:
         self._defaults = defaults or {}
         self._connection: psycopg.Connection[Any] | None = None
         self._lock = threading.Lock()
-        self._is_aborted = False
+        self._users = 0
+        self._is_closed = False
 
     @property
     def has_connected(self) -> bool:
@@ -77,50 +77,51 @@ class InterruptibleConnection:
 
     @property
     def is_broken(self) -> bool:
-        return self._is_aborted or (self._connection is not None and self._connection.closed)
+        return self._is_closed or (self._connection is not None and self._connection.closed)
 
-    def open(self) -> psycopg.Connection[Any]:
-        """Return the connection. Raises `psycopg.Error`, or `LocalError` as :func:`connection_parameters` does."""
+    @contextmanager
+    def use(self) -> Iterator[psycopg.Connection[Any]]:
+        """Yield the connection. Raises `psycopg.Error`, or `LocalError` as :func:`connection_parameters` does."""
+        with self._lock:
+            self._users += 1
+        try:
+            yield self._connect()
+        finally:
+            with self._lock:
+                self._users -= 1
+            if self._is_closed:
+                self.close()
+
+    def close(self) -> None:
+        """Disconnect, which rolls back an open transaction. A thread that waits for the server fails at once."""
+        with self._lock:
+            self._is_closed = True
+            if self._connection is None:
+                return
+            if not self._users:
+                self._connection.close()
+                return
+            import psycopg  # noqa: PLC0415
+
+            # Only the socket: a cancelled COMMIT would report success. The last user frees the connection.
+            with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
+                copy.shutdown(socket.SHUT_RDWR)
+
+    def _connect(self) -> psycopg.Connection[Any]:
         import psycopg  # noqa: PLC0415
 
-        if self._connection is None and not self._is_aborted:
+        if self._connection is None and not self._is_closed:
             logging.getLogger("psycopg").setLevel(logging.ERROR)  # Its warnings would duplicate our errors.
             parameters = connection_parameters(self._address, self._defaults)
             try:
                 # Connection poolers may not support prepared statements.
-                connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+                self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
             except UnicodeError:
                 raise LocalError(f"{self._address} has an invalid host name") from None
-            with self._lock:
-                self._connection = connection
-                if self._is_aborted:
-                    connection.close()
-        if self._connection is None or self._is_aborted:
+            self._prepare(self._connection)
+        if self._connection is None or self._is_closed:
             raise psycopg.OperationalError("the connection was closed")
         return self._connection
 
-    def abort(self) -> None:
-        """Make all further use fail, and interrupt any wait for the server. No statement is cancelled."""
-        with self._lock:
-            self._is_aborted = True
-            if self._connection is not None:
-                import psycopg  # noqa: PLC0415
-
-                with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
-                    copy.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        """Disconnect, which rolls back an open transaction. A statement in another thread is interrupted first."""
-        with self._lock:
-            self._is_aborted, connection = True, self._connection
-        if connection is None:
-            return
-        if not connection.lock.acquire(blocking=False):
-            self.abort()
-            if not connection.lock.acquire(timeout=_INTERRUPT_S):
-                return  # The server has seen the disconnection, and garbage collection frees the rest.
-        try:
-            with self._lock:
-                connection.close()
-        finally:
-            connection.lock.release()
+    def _prepare(self, connection: psycopg.Connection[Any]) -> None:
+        """Set up a new connection, without waiting for the server. Subclasses may override this."""

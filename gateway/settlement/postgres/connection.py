@@ -5,29 +5,25 @@ Statements name the schema as ``{schema}``. No state outlives a transaction, as 
 
 from __future__ import annotations
 
-import logging
-import os
 import re
-import socket
-import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias, TypeVar
 
 import psycopg
 import trio
-from psycopg.conninfo import conninfo_to_dict
 
 from gateway.settlement.rows import LedgerUnavailable
+from gateway.upstreams.postgres import parse_postgres_address
+from gateway.upstreams.postgres_connection import InterruptibleConnection, describe_error
 from mesh.errors import LocalError, StorageError, TapmeshError
-from mesh.redaction import redact, redact_address
+from mesh.redaction import redact_address
 
 Row: TypeAlias = tuple[Any, ...]
 _Result = TypeVar("_Result")
 
 _DEFAULTS: Final = {
-    "application_name": "tapmesh",
     "connect_timeout": "2",
     "target_session_attrs": "read-write",
     "keepalives_idle": "5",
@@ -40,7 +36,7 @@ _REFUSED_LOGIN: Final = re.compile(r"authentication failed|no password supplied|
 
 
 class LoginRefused(LedgerUnavailable):
-    """The server rejected the role, its password or the database name."""
+    """The server rejected the role, its password or the database name, or the address or password file is unusable."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -57,36 +53,18 @@ class VenueDatabase:
     def __str__(self) -> str:
         return redact_address(self.address)
 
-    def parameters(self) -> dict[str, Any]:
-        """Return the connection parameters, or raise `LocalError`."""
-        try:
-            return {**_DEFAULTS, **conninfo_to_dict(self.address), "client_encoding": "UTF8"}
-        except (psycopg.Error, UnicodeError) as error:
-            cause = str(error).partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
-            raise LocalError(
-                f"the setting ledger = {self} is not a valid address ({cause}): percent-encode special characters"
-            ) from None
 
+class Session(InterruptibleConnection):
+    """A connection to a ledger.
 
-class Session:
-    """A connection in autocommit mode that opens on first use, and never reconnects.
-
-    One thread may use it at a time; any thread may call :meth:`close`. Methods raise `LedgerUnavailable` if trying
-    again on a new session may help, `LocalError` if the role lacks a privilege, and `StorageError` otherwise.
+    Methods raise `LedgerUnavailable` if trying again on a new session may help, `LocalError` if the role lacks a
+    privilege, and `StorageError` otherwise.
     """
 
     def __init__(self, database: VenueDatabase) -> None:
+        super().__init__(parse_postgres_address(database.address), _DEFAULTS)
         self.database = database
-        self._parameters = database.parameters()
-        self._connection: psycopg.Connection[Row] | None = None
-        self._lock = threading.Lock()
-        self._users = 0
-        self._is_closed = False
         self._warnings: list[str] = []
-
-    @property
-    def is_broken(self) -> bool:
-        return self._is_closed or (self._connection is not None and self._connection.closed)
 
     def execute(self, statement: str, values: Sequence[object] | None = None) -> list[Row]:
         """Return the rows of a statement. Without `values` there may be several statements."""
@@ -125,18 +103,15 @@ class Session:
 
     @contextmanager
     def cursor(self) -> Iterator[psycopg.Cursor[Row]]:
-        with self._lock:
-            self._users += 1
         try:
-            with self._connect().cursor() as cursor:
+            with self.use() as connection, connection.cursor() as cursor:
                 yield cursor
         except psycopg.Error as error:
             raise self._translate(error) from error
-        finally:
-            with self._lock:
-                self._users -= 1
-            if self._is_closed:
-                self.close()
+        except LocalError as error:
+            if self.has_connected:
+                raise
+            raise LoginRefused(f"{error}. Check the setting 'ledger'") from error
 
     async def run(self, work: Callable[[], _Result], timeout_s: float) -> _Result:
         """Call `work`, which uses this session, in a thread. A timeout or cancellation closes the session."""
@@ -150,41 +125,21 @@ class Session:
             self.close()
             raise
 
-    def close(self) -> None:
-        """Disconnect, which rolls back an open transaction. A thread that waits for the server fails at once."""
-        with self._lock:
-            self._is_closed = True
-            if self._connection is None:
-                return
-            if not self._users:
-                self._connection.close()
-                return
-            # Only the socket: a cancelled COMMIT would report success. The last user frees the connection.
-            with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
-                copy.shutdown(socket.SHUT_RDWR)
-
-    def _connect(self) -> psycopg.Connection[Row]:
-        if self._connection is None and not self._is_closed:
-            logging.getLogger("psycopg").setLevel(logging.ERROR)  # Its warnings would duplicate our errors.
-            self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **self._parameters)
-            self._connection.add_notice_handler(self._on_notice)
-        if self._connection is None or self._is_closed:
-            raise LedgerUnavailable(f"the connection to {self.database} was closed")
-        return self._connection
+    def _prepare(self, connection: psycopg.Connection[Row]) -> None:
+        connection.add_notice_handler(self._on_notice)
 
     def _on_notice(self, notice: psycopg.errors.Diagnostic) -> None:
         if notice.severity_nonlocalized == "WARNING":
             self._warnings.append(notice.message_primary or "a warning")
 
     def _translate(self, error: psycopg.Error) -> TapmeshError:
-        message = redact(error.diag.message_primary or str(error), self._parameters.get("password", ""))
-        detail = " ".join(message.partition("\n")[0].split())
+        detail = describe_error(error, self._address)
         if isinstance(error, psycopg.errors.InsufficientPrivilege):
             return LocalError(
                 f"the role of {self.database} lacks a privilege ({detail}). It must own the schema "
                 f"{self.database.schema}, or be allowed to create it: GRANT CREATE ON DATABASE ... TO ..."
             )
-        if self._connection is None and _REFUSED_LOGIN.search(message):
+        if not self.has_connected and _REFUSED_LOGIN.search(detail):
             return LoginRefused(f"{self.database} refused the login ({detail}): check the setting 'ledger'")
         if isinstance(error, psycopg.OperationalError) or (error.sqlstate or "").startswith(_TRANSIENT):
             return LedgerUnavailable(f"{self.database} is not available ({detail})")
