@@ -15,6 +15,7 @@ import os
 import pwd
 import secrets
 import shutil
+import socket
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -29,6 +30,11 @@ from tests.ondisk.event import wait_until
 PROGRAMS: Final = Path("/usr/lib/postgresql")
 OWNER: Final = "owner"
 DATABASE: Final = "shop"
+
+
+def _accepts_connections(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
 
 
 class Server:
@@ -98,7 +104,7 @@ class Server:
         )
         with subprocess.Popen([require_program("pgbouncer"), "--quiet", settings], **self._user) as process:
             try:
-                wait_until(listener.exists)
+                wait_until(lambda: _accepts_connections(listener))
                 yield f"{self.address(user)}&port=6432"
             finally:
                 process.terminate()
