@@ -55,5 +55,5 @@ def check_shop(method, path, body, headers, response, data):
     api, request = _api("shop"), MockRequest(_SHOP_URL, method, path, headers=headers, data=body.encode())
     content_type = response.headers["content-type"]
     api.validate_response(request, MockResponse(data, response.status, dict(response.headers), content_type))
-    if response.status not in {400, 401, 404, 413}:
+    if response.status not in {400, 401, 404, 413, 503}:
         api.validate_request(request)

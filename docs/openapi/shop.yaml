@@ -66,6 +66,7 @@ paths:
         "422":
           description: The id belongs to a different order.
           content: *error
+        "503": {$ref: "#/components/responses/Overloaded"}
     delete:
       operationId: cancelOrder
       summary: Cancel an order, and return its stock
@@ -78,6 +79,7 @@ paths:
               schema: {$ref: "#/components/schemas/Cancelled"}
         "401": {$ref: "#/components/responses/Unauthorised"}
         "404": {$ref: "#/components/responses/InvalidId"}
+        "503": {$ref: "#/components/responses/Overloaded"}
         default:
           description: Another error, such as 400 for an unknown id once the service has reached its limit of orders.
           content: *error
@@ -91,6 +93,11 @@ components:
       description: The token is missing or wrong.
       headers:
         WWW-Authenticate: {required: true, schema: {type: string, const: Bearer}}
+      content: *error
+    Overloaded:
+      description: Too many requests are in progress. This one was not processed, so send it again.
+      headers:
+        Retry-After: {required: true, schema: {type: integer}}
       content: *error
     InvalidId:
       description: The id is invalid.

@@ -98,17 +98,20 @@ class PostgresBackend:
 
     async def _attempt(self, session: _Session, transact: Callable[[], BackendResponse]) -> BackendResponse:
         """Connect if necessary, and write. The time spent on dead hosts does not count towards the deadline."""
-        run = partial(trio.to_thread.run_sync, self._catch_errors, abandon_on_cancel=True, limiter=self._threads)
         session.has_sent_rows = False
         if not session.has_connected:
-            connected = await run(session, session.connect)
+            connected = await self._run(session, session.connect)
             if connected.kind is not DeliveryStatus.ACCEPTED:
                 return connected
         with trio.move_on_after(BATCH_TIMEOUT_S):
-            return await run(session, transact)
+            return await self._run(session, transact)
         session.close()
         text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
         return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
+
+    async def _run(self, session: _Session, work: Callable[[], BackendResponse]) -> BackendResponse:
+        call = partial(self._catch_errors, session, work)
+        return await trio.to_thread.run_sync(call, abandon_on_cancel=True, limiter=self._threads)
 
     def _catch_errors(self, session: _Session, work: Callable[[], BackendResponse]) -> BackendResponse:
         try:

@@ -4,11 +4,15 @@
 sure that everything described also occurs.
 """
 
+import http.client
 import json
 import secrets
+from contextlib import closing
 from dataclasses import replace
+from functools import partial
 
 import pytest
+import trio
 from jsonschema import Draft202012Validator
 from openapi_core.validation.request.exceptions import InvalidRequestBody
 from openapi_spec_validator import OpenAPIV31SpecValidator
@@ -21,15 +25,19 @@ from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
 from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.limits import SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
+from mesh.web.connection_limit import ConnectionLimit
 from tests.factory import Wristband
-from tests.openapi import check_webhook, description
+from tests.ondisk.event import wait_until
+from tests.openapi import check_shop, check_webhook, description
+from tests.programs import PATIENCE_S
 from tests.sale_events import BEER, sale_body
 from tests.system.shop import shop
 from tests.system.test_backend_sales import register, until_delivered
 from tests.system.test_backends import gateway, secret_of
 from tests.system.test_stock import Event, Shop
+from tests.unit.gateway.settlement.test_shop import shop as shop_api
 
-__all__ = ["register"]
+__all__ = ["register", "shop_api"]
 pytestmark = pytest.mark.full
 
 
@@ -119,7 +127,28 @@ def test_every_shop_operation_and_status_is_described(tmp_path):
             seen += [client.ask(method.upper(), "e", secret="wrong"), client.ask(method.upper(), f"{longest}x")]
     (operations,) = description("shop")["paths"].values()
     assert {method: {str(status) for status, _ in seen} for method, seen in responses.items()} == {
-        method: set(operation["responses"]) - {"default"}
+        method: set(operation["responses"]) - {"default", "503"}
         for method, operation in operations.items()
         if method != "parameters"
     }
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+async def test_overloaded_shop_responds_as_described(shop_api, nursery, mock_clock, method):
+    """The service itself would need over a thousand slow clients."""
+    shop_api._limit = limit = ConnectionLimit(1)
+    listeners = await nursery.start(partial(trio.serve_tcp, shop_api.connection, 0, host="127.0.0.1"))
+    path, headers = "/v1/orders/slow", {"Content-Length": "2"}
+
+    def send_two_requests_without_their_bodies():
+        first, second = (http.client.HTTPConnection(*listeners[0].socket.getsockname(), PATIENCE_S) for _ in range(2))
+        with closing(first), closing(second):
+            first.request(method, path, headers=headers)
+            wait_until(lambda: limit.active)
+            second.request(method, path, headers=headers)
+            response = second.getresponse()
+            return response, response.read()
+
+    response, data = await trio.to_thread.run_sync(send_two_requests_without_their_bodies)
+    assert response.status == 503
+    check_shop(method, path, "", headers, response, data)

@@ -228,6 +228,7 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
         ("mysql://me:hunter2@127.0.0.1/db", "must have the form postgresql://"),
         ("postgresql://me:hunter2%zz@127.0.0.1/db", "not a valid address"),
         ("{address}&user=nobody&password=hunter2", "refused the login"),
+        ("{address}&password_file=/no/such/file", "/no/such/file"),
     ],
 )
 def test_bad_address_is_explained_without_its_password(home, database_address, address, message):
