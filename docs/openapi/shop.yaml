@@ -102,6 +102,11 @@ components:
     InvalidId:
       description: The id is invalid.
       content: *error
+    Overloaded:
+      description: More than 1,024 requests are in progress. This one was not processed, so send it again.
+      headers:
+        Retry-After: {required: true, schema: {type: integer}}
+      content: *error
 
   schemas:
     OrderId: {type: string, pattern: "^[A-Za-z0-9._~-]{1,64}$"}

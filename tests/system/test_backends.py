@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import shutil
 from collections import Counter
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from threading import Thread
 
 import pytest
 
@@ -73,6 +76,24 @@ def test_example_receiver_stores_each_tap_once_despite_kills_and_resends(seller:
         sold, cash, left = backend.sums_of_the_page()
         assert (sold, cash) == ({BAR: seller.expected["sales"]}, {BAR: seller.expected["cash"]})
         assert set(left.values()) == {10_000 - 9 * 100}
+
+
+@pytest.mark.full
+def test_maintenance_page_is_reported_in_the_log_and_the_status(seller: Bar) -> None:
+    class MaintenancePage(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["content-length"]))
+            self.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-type: text/html\r\n\r\n<p>Back soon")
+
+    seller.sell(bands=1, sales=1)
+    with HTTPServer(("127.0.0.1", 0), MaintenancePage) as server, ExitStack() as stack:
+        Thread(target=server.serve_forever).start()
+        stack.callback(server.shutdown)
+        program = stack.enter_context(gateway(seller, f"json+http://ana:hunter2@127.0.0.1:{server.server_port}/taps"))
+        program.until("told")
+        log, status = json.dumps(program.seen), unwrap(run(STATUS, seller.directory).stdout)
+    for output in (log, status):
+        assert "web page" in output and "tapmesh gateway resend" in output and "hunter2" not in output
 
 
 @pytest.mark.full

@@ -27,6 +27,9 @@ from tests.joining import LOOPBACK, make_event, open_for_joining
 from tests.programs import free_udp_port, run
 from tests.system.commands import DOCTOR
 from tests.system.processes import Enrolled, aborts, own_venue
+from tests.unit.gateway.test_proxy import environment
+
+__all__ = ["environment"]
 
 
 @pytest.fixture
@@ -97,6 +100,25 @@ def test_doctor_works_beside_the_program_that_runs_and_finds_its_neighbour(tmp_p
         assert f"{LOOPBACK}:{port}" in checks["peers"]["facts"]["reached"]
         assert checks["peers seen"]["facts"]["names"] == ["other"]
         assert not [line for line in running.seen if line["event"] == "parted"]
+
+
+@pytest.mark.parametrize(
+    ("variable", "case"),
+    [
+        ("HTTPS_PROXY", ("ana:hunter2@proxy.example:3128", "", "good", "/taps through the proxy http://proxy.example")),
+        ("ALL_PROXY", ("socks5://ana:hunter2@proxy.example", "", "bad", "is not supported")),
+        ("HTTP_PROXY", ("proxy.example:3128", "#token_file=$UNSET/token", "remark", "HTTP_PROXY does not apply")),
+        ("NO_PROXY", ("*", "#token_file=absent", "bad", "absent: No such file")),
+    ],
+)
+@pytest.mark.full
+def test_proxy_and_credential_files_are_checked(bar, environment, variable, case):
+    value, options, outcome, message = case
+    upstreams = f"https://127.0.0.1:7443 json+https://shop.example/taps{options}"
+    environment(**{variable: value}, TAPMESH_UPSTREAM=upstreams)
+    _, checks, _ = _doctor(bar, "--no-network", *_emulated())
+    assert checks["upstream"]["outcome"] == outcome
+    assert message in checks["upstream"]["found"] and "hunter2" not in json.dumps(checks)
 
 
 def test_missing_directory_explains_how_to_join(tmp_path: Path) -> None:

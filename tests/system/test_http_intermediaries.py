@@ -4,8 +4,7 @@ import resource
 import signal
 import socket
 import ssl
-import subprocess
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
 import pytest
@@ -21,6 +20,7 @@ from mesh.shell.identity.keys import load_identity
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
 from tests.programs import PATIENCE_S, eventually
+from tests.system.daemons import Daemon
 from tests.system.deployment import start_settlement
 from tests.system.shop import reserved_port
 from tests.system.test_settlement import connected, night, runs_of, send_all, world
@@ -44,19 +44,26 @@ def is_listening(port):
 
 
 @contextmanager
-def running(command, port):
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        try:
-            eventually(lambda: process.poll() is not None or is_listening(port))
-            assert process.poll() is None
-            yield
-        finally:
-            process.kill()
+def running(command, port, directory):
+    with Daemon(command, directory / "daemon.log", as_root=True):
+        eventually(lambda: is_listening(port))
+        yield
 
 
 def free_port():
     with reserved_port() as port:
         return port
+
+
+async def serve_tls(nursery, serve, directory, monkeypatch):
+    """Start a TLS server that the clients trust, and return its address."""
+    write_certificate(certificate := directory / "server.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate)
+    listeners = await trio.open_ssl_over_tcp_listeners(0, context, host="127.0.0.1", https_compatible=True)
+    nursery.start_soon(trio.serve_listeners, serve, listeners)
+    return f"127.0.0.1:{listeners[0].transport_listener.socket.getsockname()[1]}"
 
 
 @pytest.fixture
@@ -72,7 +79,7 @@ def tinyproxy(tmp_path, require_program):
     port, log, config = free_port(), tmp_path / "proxy.log", tmp_path / "proxy.conf"
     settings = f'Port {port}\nListen 127.0.0.1\nLogFile "{log}"\nLogLevel Connect\nTimeout 60\nBasicAuth ana hunter-2\n'
     config.write_text(settings, encoding="utf-8")
-    with running([require_program("tinyproxy"), "-d", "-c", config], port):
+    with running([require_program("tinyproxy"), "-d", "-c", config], port, tmp_path):
         yield f"127.0.0.1:{port}", log
 
 
@@ -89,22 +96,38 @@ async def test_settlement_over_mutual_tls_through_a_proxy(world, tinyproxy, use_
             await SettlementClient(identity, parse_upstream(address), is_revoked=lambda serial: True).heads()
 
 
+async def test_settlement_through_a_proxy_that_is_reached_over_tls(world, monkeypatch, nursery, tinyproxy, use_proxy):
+    async def copy(source, sink):
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            async for data in source:
+                await sink.send_all(data)
+
+    async def terminate_tls(near):
+        host, port = tinyproxy[0].split(":")
+        async with await trio.open_tcp_stream(host, int(port)) as far, trio.open_nursery() as both:
+            both.start_soon(copy, near, far)
+            both.start_soon(copy, far, near)
+
+    front = await serve_tls(nursery, terminate_tls, world.directory, monkeypatch)
+    use_proxy(f"https://ana:hunter-2@{front}")
+    with world.service() as service:
+        async with connected(world, "gateway", service.until("ready")["address"]) as client:
+            await client.heads()
+            assert client.peer.name == "settlement"
+    assert "CONNECT" in tinyproxy[1].read_text(encoding="utf-8")
+
+
 async def test_webhook_and_fiscal_requests_through_a_proxy(tmp_path, monkeypatch, nursery, tinyproxy, use_proxy):
     proxy, log = tinyproxy
     use_proxy(f"ana:hunter-2@{proxy}")
-    write_certificate(tmp_path / "shop.pem")
-    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "shop.pem"))
-    context, requests = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
-    context.load_cert_chain(tmp_path / "shop.pem")
+    requests = []
 
     async def handle(request):
         requests.append(request)
         return Response(200, "text/plain", b"", headers={"connection": "close"})
 
-    listeners = await trio.open_ssl_over_tcp_listeners(0, context, host="127.0.0.1", https_compatible=True)
     serve = partial(serve_client, handle=handle, refuse=None, body_bytes_max=1000)
-    nursery.start_soon(trio.serve_listeners, serve, listeners)
-    server = f"127.0.0.1:{listeners[0].transport_listener.socket.getsockname()[1]}"
+    server = await serve_tls(nursery, serve, tmp_path, monkeypatch)
     backend = WebhookBackend(*parse_upstreams([f"json+https://{server}/taps"]), tmp_path)
     assert (await backend.deliver(venue_config(), [], 0, 0.0)).kind is DeliveryStatus.ACCEPTED
     fiscal = HttpsTransport(parse_api_address(f"https://{server}"))
@@ -149,7 +172,7 @@ def test_shop_rush_through_nginx_is_answered(world, tmp_path, require_program):
         temporary = " ".join(f"{kind}_temp_path {tmp_path};" for kind in kinds)
         config = tmp_path / "nginx.conf"
         config.write_text(NGINX.format(directory=tmp_path, temporary=temporary, port=port, shop=shop.port), "utf-8")
-        stack.enter_context(running([require_program("nginx"), "-e", "stderr", "-c", config], port))
+        stack.enter_context(running([require_program("nginx"), "-e", "stderr", "-c", config], port, tmp_path))
         service.process.send_signal(signal.SIGSTOP)  # All requests then arrive at once.
         clients = []
         for number in range(3 * SHOP_CONNECTIONS_MAX):

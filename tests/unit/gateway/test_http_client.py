@@ -3,6 +3,8 @@
 import gzip
 import socket
 import ssl
+import subprocess
+import sys
 from contextlib import asynccontextmanager, suppress
 
 import pytest
@@ -214,3 +216,9 @@ async def test_host_name_is_sent_as_the_server_name():
         nursery.cancel_scope.cancel()
     assert b"localhost" in hellos[0]
     assert (error.reason, error.tls_error) == ("the connection was lost", None)
+
+
+@pytest.mark.full
+def test_reader_without_upstreams_does_not_load_the_library():
+    code = "import sys, reader.cli, gateway.forwarding.doctor; sys.exit('httpx2' in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from itertools import pairwise
 from random import Random
+from unittest.mock import AsyncMock
 
 from gateway.forward import LocalHead
 from gateway.forwarding.sender import ResendFinished, Sender, SenderNotice
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
+from mesh.errors import PeerError
 from tests.factory import Venue
 
 EPOCH = bytes(16)
@@ -136,3 +138,14 @@ async def test_steady_flow_of_control_entries_does_not_starve_a_backlog_of_sales
 
     await sender(uplink, grow).run_round()
     assert uplink.requests[-3:] == ["Control Money", "checks", "receipts"]
+
+
+async def test_idle_gateway_retries_promptly_in_its_second_outage(monkeypatch):
+    uplink = Uplink(Logs({}), bytes_per_s=125_000)
+    gateway = sender(uplink)
+    for _ in range(2):
+        with monkeypatch.context() as outage:
+            outage.setattr(uplink, "checks", AsyncMock(side_effect=PeerError("unreachable")))
+            pauses = [await gateway.run_round() for _ in range(60)]
+        assert max(pauses[:30]) <= 2 < pauses[-1]
+        await gateway.run_round()
