@@ -27,7 +27,7 @@ KEY_FIELDS = {
 """The number of leading fields that form a row's key. Other row types are keyed by all their fields."""
 
 
-class MemoryRows:
+class MemoryRows(rows.NoPrefetch):
     """Implements :class:`gateway.settlement.rows.LedgerRows`."""
 
     def __init__(self) -> None:
@@ -80,6 +80,9 @@ class MemoryRows:
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return {card for card, fact in self._taps if (fact.log, fact.tap_id) == (log, tap_id)}
+
+    def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
+        return {card for card, fact in self._taps if (fact.log, fact.tap_id) in taps}
 
     def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
         stored = [self._postings[card][0] for card in cards if card in self._postings]

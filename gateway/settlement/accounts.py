@@ -60,6 +60,7 @@ class WristbandAccounts:
     def add_new_taps(self) -> None:
         """Add independent new taps to the running sums. Mark the wristbands of all other new taps dirty."""
         ingest, dirty, checked = self._ingest, self._ingest.dirty, self._checks.wristbands()
+        ingest.invalidate_aborted_taps()
         dirty.update(wristband for wristband in ingest.new_taps if wristband in checked or wristband in ingest.claims)
         wristbands = sorted(ingest.new_taps.keys() - dirty)
         stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
@@ -86,7 +87,7 @@ class WristbandAccounts:
         """Recompute the postings and online check decisions of all dirty wristbands."""
         dirty, checked = self._ingest.dirty, self._checks.wristbands()
         cap_minor = tap_minor_max(self._logs.document.document())
-        for wristband in sorted(dirty | self._reissues.successors(dirty)):
+        for wristband in self._rows.prefetch_taps(sorted(dirty | self._reissues.successors(dirty))):
             transactions = self._transactions(wristband)
             postings = self._compute_postings(wristband, transactions)
             self._write(wristband, transactions, postings)
@@ -115,12 +116,13 @@ class WristbandAccounts:
     def accounts(self) -> dict[ledger.Account, int]:
         """Return the balance of every ledger account."""
         accounts = dict.fromkeys(ledger.Account, 0) | self._rows.balances()
-        for wristband, overdraft in self._rows.debtors():
+        overdrafts = dict(self._rows.debtors())
+        for wristband in self._rows.prefetch_taps(overdrafts):
             target = ledger.overdraft_account(
                 self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._consumed_record
             )
-            accounts[target] += overdraft
-            accounts[ledger.Account.CARD_LIABILITY] -= overdraft
+            accounts[target] += overdrafts[wristband]
+            accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]
         return accounts
 
     def account(self, wristband: bytes) -> WristbandAccount:

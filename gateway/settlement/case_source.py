@@ -20,7 +20,7 @@ class LedgerCases:
         self._geneses = {log.number: log.genesis for log in logs.by_id.values()}
 
     def disputed_wristbands(self) -> Iterable[bytes]:
-        return self._rows.cards_in_conflict(ENTRY_SEQ_MAX)
+        return self._rows.prefetch_taps(self._rows.cards_in_conflict(ENTRY_SEQ_MAX))
 
     def account(self, card: bytes) -> WristbandAccount:
         return self._accounts.account(card)

@@ -39,7 +39,7 @@ def list_losses(rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs)
     """Return the items of the loss and suspense accounts with their reasons, largest first."""
     names = {log.number: log.certificate.name for log in logs.by_id.values()}
     losses = []
-    for wristband in {*rows.irregular_cards(), *(wristband for wristband, _ in rows.debtors())}:
+    for wristband in rows.prefetch_taps({*rows.irregular_cards(), *(wristband for wristband, _ in rows.debtors())}):
         transactions, postings = accounts.history(wristband)
         in_suspense = [tx for tx in transactions if (tx.entry_id, Account.SUSPENSE) in postings.lines]
         for loss in explain_losses(
@@ -51,12 +51,15 @@ def list_losses(rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs)
     return sorted(losses, key=lambda loss: (-abs(loss.amount_minor), astuple(loss)))
 
 
-def list_reimbursements(accounts: WristbandAccounts, logs: LedgerLogs, limit: int) -> list[PostedReimbursement]:
+def list_reimbursements(
+    rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs, limit: int
+) -> list[PostedReimbursement]:
     """Return the reimbursements paid to owners of cloned wristbands, sorted by wristband."""
     names = {log.number: log.certificate.name for log in logs.by_id.values()}
     reimbursements = []
-    for wristband, claims in accounts.claims():
-        account, consumed = accounts.account(wristband), {claim.entry_id: claim.consumed for claim in claims}
+    claims = dict(accounts.claims())
+    for wristband in rows.prefetch_taps(claims):
+        account, consumed = accounts.account(wristband), {claim.entry_id: claim.consumed for claim in claims[wristband]}
         for paid in sorted(account.borne):
             purchase_key = (consumed[paid.entry_id], paid.tap_id)
             purchase = next(tx for tx in account.counted if (tx.consumed, tx.tap_id) == purchase_key)

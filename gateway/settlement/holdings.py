@@ -5,12 +5,12 @@ The entries are folded into the same views as on a device, so that both use one 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
 from gateway.settlement.logs import LedgerLog, LedgerLogs
-from gateway.settlement.rows import LedgerDamaged, LedgerRows
+from gateway.settlement.rows import EntryRange, LedgerDamaged, LedgerRows
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Lane
@@ -18,11 +18,13 @@ from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.views.device_views import DeviceViews
-from mesh.views.night.closes_only import fold_closes
+from mesh.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
 from mesh.views.tables import Table, Tables
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""
+_PREFETCHED_ENTRIES: Final = 32
+"""Up to this many entries of every log are read together. Longer ranges are read log by log."""
 
 
 class LedgerHoldings:
@@ -37,6 +39,8 @@ class LedgerHoldings:
 
     @cached_property
     def last_ms(self) -> dict[bytes, int]:
+        logs = self._logs.by_id.values()
+        self._rows.prefetch_entries((log.number, h.position.seq, h.position.seq) for log in logs for h in log.heads)
         return {log_id: max(self._head_times_ms(log)) for log_id, log in self._logs.by_id.items()}
 
     def _head_times_ms(self, log: LedgerLog) -> Iterator[int]:
@@ -65,14 +69,30 @@ class LedgerHoldings:
     def fold_closes(self) -> None:
         """Fold just enough to decide which nights are complete."""
         self._copy_revocations()
+        self._rows.prefetch_entries(self._openings())
         fold_closes(self.views, self.geneses, self.batches)
         self._copy_distrust()
 
+    def _openings(self) -> Iterator[EntryRange]:
+        """Yield the ranges that `fold_closes` usually needs."""
+        for log in self._logs.by_id.values():
+            if log.lane is Lane.MONEY:
+                yield log.number, 1, OPENING_ENTRIES
+            elif log.lane is Lane.CONTROL and not is_bulk_log(log.genesis):
+                yield log.number, 1, _PREFETCHED_ENTRIES
+
+    def _tails(self, logs: Iterable[LedgerLog], entries: int) -> Iterator[EntryRange]:
+        for log in logs:
+            last_seq = self.held_seq(log.log_id)
+            yield log.number, last_seq - entries + 1, last_seq
+
     def fold_activity(self) -> None:
         """After :meth:`fold_closes`, add when each device was running."""
+        last_ms, telemetry = self.last_ms, (log for log in self._logs.by_id.values() if log.lane is Lane.TELEMETRY)
+        self._rows.prefetch_entries(self._tails(telemetry, _RECENT_TELEMETRY_ENTRIES))
         for log_id, genesis in self.geneses.items():
             if genesis.certificate.roles & SELLING:
-                self.views.open_bars.hear(log_id, genesis, genesis.time_ms, self.last_ms[log_id])
+                self.views.open_bars.hear(log_id, genesis, genesis.time_ms, last_ms[log_id])
             if genesis.lane is Lane.TELEMETRY:
                 last_seq = self.held_seq(log_id)
                 for batch in self.batches(log_id, max(1, last_seq - _RECENT_TELEMETRY_ENTRIES + 1), last_seq):
@@ -81,7 +101,10 @@ class LedgerHoldings:
     def count_unfolded(self) -> int | None:
         """Return about how many entries the tables lack. None if they have one that the ledger lost in a restore."""
         unfolded = self._logs.count_entries()
-        for log_id, heads in self._folded.items():
+        folded = list(self._folded.items())
+        known = ((self._logs.by_id[log_id], heads) for log_id, heads in folded if log_id in self._logs.by_id)
+        self._rows.prefetch_ids((log.number, seq, seq) for log, heads in known for seq, _ in heads)
+        for log_id, heads in folded:
             log = self._logs.by_id.get(log_id)
             if log is None or not all(tip in self._rows.ids(log.number, seq, seq) for seq, tip in heads):
                 return None
@@ -95,19 +118,28 @@ class LedgerHoldings:
             views.open_log(log_id, self.geneses[log_id])
         for log_id, entry in coverage.retained():
             views.fold_control(validate_batch(log_id, [entry]), self.geneses[log_id])
+        unfolded = list(self._unfolded_logs())
+        ranges = ((log.number, first_seq, heads[-1][0]) for log, first_seq, heads in unfolded)
+        self._rows.prefetch_entries(
+            (log, first, last) for log, first, last in ranges if last - first < _PREFETCHED_ENTRIES
+        )
+        for log, first_seq, heads in unfolded:
+            for batch in self.batches(log.log_id, first_seq, heads[-1][0]):
+                views.fold(batch, log.genesis, None)
+                coverage.add(batch, log.genesis)
+            self._folded[log.log_id] = heads
+            after_log(heads[-1][0] + 1 - first_seq)
+        self._copy_revocations()
+        self._copy_distrust()
+
+    def _unfolded_logs(self) -> Iterator[tuple[LedgerLog, int, list[tuple[int, bytes]]]]:
+        """Yield each log that has changed since it was folded, with the first seq to fold and its heads."""
         for log_id, log in self._logs.by_id.items():
             heads = sorted((head.position.seq, head.position.id) for head in log.heads)
             folded = [(seq, tip) for seq, tip in self._folded.get(log_id) or ()]
             if heads != folded:
                 # Folding is idempotent, so a forked log can be read again from its genesis.
-                first_seq = folded[0][0] + 1 if folded and not log.is_forked else 0
-                for batch in self.batches(log_id, first_seq, heads[-1][0]):
-                    views.fold(batch, log.genesis, None)
-                    coverage.add(batch, log.genesis)
-                self._folded[log_id] = heads
-                after_log(heads[-1][0] + 1 - first_seq)
-        self._copy_revocations()
-        self._copy_distrust()
+                yield log, folded[0][0] + 1 if folded and not log.is_forked else 0, heads
 
     def _copy_revocations(self) -> None:
         revocations = self._logs.trust.revocations

@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -21,14 +21,15 @@ from gateway.settlement.ledger import AbortIndex, AbortRow, signed_sales_minor
 from gateway.settlement.log_contents import LogContents, classify_batch, classify_entries
 from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.online_checks import OnlineCheckTable
-from gateway.settlement.rows import ClaimRow, LedgerRows, QuarantineRow, RefusedForkRow, RevocationRow
+from gateway.settlement.rows import ClaimRow, EntryRange, LedgerRows, QuarantineRow, RefusedForkRow, RevocationRow
 from gateway.settlement.usage import LedgerUsage
 from gateway.settlement_api import BatchResult, BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, split_batch, validate_batch, verify_tip
-from mesh.core.entry import NO_PREV, Position, decode_entry
+from mesh.core.codec import decode_unchecked
+from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.tap_body import AbortBody, decode_abort
@@ -60,7 +61,11 @@ class LedgerIngest:
         self.aborted_records: set[bytes] = set()
         """Hash prefixes of the wristband records whose aborts have arrived or changed validity."""
         self.aborts = AbortIndex()
-        for abort in rows.held(AbortRow):
+        self._aborted_taps: set[tuple[int, bytes]] = set()
+        """The (log, tap id) pairs whose wristbands are not in `dirty` yet."""
+        aborts = rows.held(AbortRow)
+        rows.prefetch_entries((abort.log, abort.seq, abort.seq) for abort in aborts)
+        for abort in aborts:
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
         self.claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
         """All reimbursement claims and managers' decisions, by wristband. They are few enough to keep in memory."""
@@ -73,12 +78,26 @@ class LedgerIngest:
 
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
         """
-        for log in self._logs.by_id.values():
-            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
-                entries = (decode_entry(data) for _, data in self._rows.entries(log.number))
-                decisions = ((e.seq, e.id, e.kind, e.body) for e in entries if e.kind == Kind.CASE_DECISION)
-                for wristband, claim in classify_entries(log, decisions, self._root).claims:
-                    self._add_claim(wristband, claim)
+        for log, entry in self._logs.manager_entries({Kind.CASE_DECISION}):
+            decision = entry.seq, entry.id, entry.kind, entry.body
+            for wristband, claim in classify_entries(log, [decision], self._root).claims:
+                self._add_claim(wristband, claim)
+
+    def ingest_all(self, batches: Sequence[OfferedBatch]) -> list[BatchResult]:
+        """Call :meth:`ingest` for each batch of an upload."""
+        self._rows.prefetch_ids(self._overlaps(batches))
+        return [self.ingest(batch) for batch in batches]
+
+    def _overlaps(self, batches: Sequence[OfferedBatch]) -> Iterator[EntryRange]:
+        """Yield the ranges whose ids `_ingest_known_log` will read, judging by each batch's first entry."""
+        for batch in batches:
+            if (log := self._logs.by_id.get(batch.log_id)) is None:
+                continue
+            with suppress(PeerError):
+                first = decode_unchecked(batch.blob)
+                if isinstance(first, bytes) and log.head_at((entry := decode_entry(first)).prev) is None:
+                    count = min(batch.count, len(batch.blob) // SIGNATURE_BYTES)  # The count is not validated yet.
+                    yield log.number, entry.seq - 1, entry.seq + max(0, count - 1)
 
     def ingest(self, offered: OfferedBatch) -> BatchResult:
         """Validate a batch and store its new entries. A `PeerError` becomes a REFUSED result."""
@@ -274,6 +293,12 @@ class LedgerIngest:
             if seq >= from_seq:
                 self._invalidate_aborted(log, abort)
 
+    def invalidate_aborted_taps(self) -> None:
+        """Complete `dirty` with the wristbands of the aborted taps, which are looked up together."""
+        if self._aborted_taps:
+            self.dirty.update(self._rows.cards_of_taps(self._aborted_taps))
+            self._aborted_taps.clear()
+
     def _invalidate_aborted(self, log: LedgerLog, abort: AbortBody) -> None:
         """Mark dirty the wristband of an aborted tap or claim, and any checked wristband that consumed its record.
 
@@ -282,7 +307,7 @@ class LedgerIngest:
         self.aborted_records.add(abort.written_hash[:HASH_PREFIX_BYTES])
         for log_id in {log.log_id, *(head.log_id for head in log.context.known_heads)}:
             if (tap_log := self._logs.by_id.get(log_id)) is not None:
-                self.dirty.update(self._rows.cards_of_tap(tap_log.number, abort.tap_id))
+                self._aborted_taps.add((tap_log.number, abort.tap_id))
         self.dirty.update(self._checks.wristbands_consuming(abort.written_hash[:HASH_PREFIX_BYTES]))
         self.dirty.update(
             wristband

@@ -6,7 +6,7 @@ and storage cannot diverge.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -15,7 +15,7 @@ from gateway.settlement.rows import ForkedRow, HeadRow, LedgerDamaged, LedgerRow
 from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
-from mesh.core.entry import NO_PREV, Position, decode_entry
+from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.entries.catalogue import decode_catalogue
@@ -118,9 +118,8 @@ class LedgerLogs:
             by_number[head.log].heads.append(BranchHead(head.branch, position, head.sum_minor, head.verified_up_to))
         for (body,) in rows.held(RevocationRow):
             self.revoke(parse_revocation(body, root))
-        for log in self.by_id.values():
-            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
-                self._load_manager_log(log)
+        for log, entry in self.manager_entries(MANAGER_KINDS):
+            self.apply_manager_entry(log, entry.seq, entry.id, entry.kind, entry.body)
         self._forked: dict[bytes, int] = dict(rows.held(ForkedRow))
         """The lowest proven fork seq of each log that had not arrived when the proof did."""
 
@@ -132,17 +131,20 @@ class LedgerLogs:
     def read_staff_lists(self) -> StaffView:
         """Read the managers' logs for the staff lists, on which no posting depends."""
         staff = StaffView(decode_staff, self.trust)
-        for log in self.by_id.values():
-            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
-                for entry_id, data in self._rows.entries(log.number):
-                    if (entry := decode_entry(data)).kind == Kind.STAFF:
-                        staff.fold(log.log_id, entry.seq, entry_id, log.certificate.roles, entry.body)
+        for log, entry in self.manager_entries({Kind.STAFF}):
+            staff.fold(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)
         return staff
 
-    def _load_manager_log(self, log: LedgerLog) -> None:
-        for entry_id, data in self._rows.entries(log.number):
-            entry = decode_entry(data)
-            self.apply_manager_entry(log, entry.seq, entry_id, entry.kind, entry.body)
+    def manager_entries(self, kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:
+        """Yield the stored entries of these kinds in the managers' control logs."""
+        logs = [
+            log for log in self.by_id.values() if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles
+        ]
+        self._rows.prefetch_entries((log.number, 0, ENTRY_SEQ_MAX) for log in logs)
+        for log in logs:
+            for _, data in self._rows.entries(log.number):
+                if (entry := decode_entry(data)).kind in kinds:
+                    yield log, entry
 
     def apply_manager_entry(self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes) -> None:
         """Apply a control log entry if its kind is in :data:`MANAGER_KINDS`."""

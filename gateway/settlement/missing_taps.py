@@ -22,7 +22,7 @@ def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, li
     """Summarise the gaps of up to `limit` wristbands by writing device. An unknown device has an empty name."""
     names = {log.context.author.log_key: log.certificate.name for log in logs.by_id.values()}
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
-    for wristband in rows.unexplained_cards(BLANK, MOVED_AWAY, limit):
+    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, MOVED_AWAY, limit)):
         for record, gap in _find_gaps(rows, logs, wristband):
             writers = [log_key for log_key in names if is_writer(record, key_id(log_key))]
             hashed = known_record(decode_record(record)).hash

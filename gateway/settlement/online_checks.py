@@ -40,7 +40,7 @@ class OnlineCheckTable:
             self._cache(row)
             self._count_by_log[row.log] += 1
             self._count_by_device[self._device(row.log)] += 1
-        for wristband in self._by_wristband:
+        for wristband in rows.prefetch_taps(self._by_wristband):
             self._index_consumed(wristband, rows.taps(wristband))
 
     def wristbands(self) -> Collection[bytes]:

@@ -25,7 +25,7 @@ class ReissueTracker:
         self._logs = logs
         self._successors: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """Keyed by replaced wristband."""
-        for wristband in checked:
+        for wristband in rows.prefetch_taps(checked):
             self._trace_predecessors(wristband)
 
     def successors(self, wristbands: Iterable[bytes]) -> set[bytes]:

@@ -15,6 +15,8 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from gateway.settlement.authorisation import CheckRow
 from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from mesh.core.codec import encode
+from mesh.entries.stock import StockKey
 from mesh.entries.transaction import Transaction
 from mesh.errors import StorageError
 from mesh.limits import ENTRY_SEQ_MAX
@@ -159,6 +161,39 @@ SUMMED_ACCOUNTS: Final = (Account.CARD_LIABILITY, Account.VENUE_SALES, Account.T
 
 WristbandSums: TypeAlias = tuple[bytes, list[int], bytes | None]
 """(wristband id, balances of `SUMMED_ACCOUNTS`, tap fingerprints). Zeros and None for a wristband stored as lines."""
+EntryRange: TypeAlias = tuple[int, int, int]
+"""(log, first seq, last seq)."""
+DERIVED_TABLES: Final = ("abort", "claim", "line", "sums", "conflict", "taken")
+"""The SQL tables that a rebuild fills again, besides `tap`."""
+
+
+def conflict_rows(wristband: bytes, conflicts: Sequence[ConflictBranches]) -> list[tuple[bytes, bytes, int, bytes]]:
+    """Return a wristband's rows of the SQL table `conflict`."""
+    return [
+        (
+            wristband,
+            conflict.consumed,
+            conflict.at_risk_minor,
+            encode([[tx.log, tx.seq, int(tx.named_operation), tx.amount_minor] for tx in conflict.facts]),
+        )
+        for conflict in conflicts
+    ]
+
+
+class NoPrefetch:
+    """The prefetching methods of :class:`LedgerRows` for a local store, whose queries are cheap."""
+
+    def prefetch_entries(self, ranges: Iterable[EntryRange]) -> None:
+        pass
+
+    def prefetch_ids(self, ranges: Iterable[EntryRange]) -> None:
+        pass
+
+    def prefetch_taps(self, cards: Iterable[bytes]) -> Iterable[bytes]:
+        return cards
+
+    def prefetch_taken(self, keys: Iterable[StockKey]) -> Iterable[StockKey]:
+        return keys
 
 
 class LedgerRows(Protocol):
@@ -185,6 +220,24 @@ class LedgerRows(Protocol):
 
     def keep(self, row: WritableRow) -> None:
         """Insert a row, replacing any row with the same key."""
+        ...
+
+    # -- Prefetching: hints that save round trips to a remote store, and never change a result ---------------------
+
+    def prefetch_entries(self, ranges: Iterable[EntryRange]) -> None:
+        """Announce calls of :meth:`entries` within these ranges, which must fit in memory. Replaces earlier ranges."""
+        ...
+
+    def prefetch_ids(self, ranges: Iterable[EntryRange]) -> None:
+        """Like :meth:`prefetch_entries`, for :meth:`ids`."""
+        ...
+
+    def prefetch_taps(self, cards: Iterable[bytes]) -> Iterable[bytes]:
+        """Yield these wristbands to a loop that reads the :meth:`taps` of each, and perhaps their entries."""
+        ...
+
+    def prefetch_taken(self, keys: Iterable[StockKey]) -> Iterable[StockKey]:
+        """Yield these (bar, product) pairs to a loop that calls :meth:`taken` for each."""
         ...
 
     # -- Entries and taps ------------------------------------------------------------------------------------------
@@ -214,6 +267,10 @@ class LedgerRows(Protocol):
         ...
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> Collection[bytes]: ...
+
+    def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> Collection[bytes]:
+        """Return the wristbands of all these (log, tap id) pairs."""
+        ...
 
     # -- Postings --------------------------------------------------------------------------------------------------
 
@@ -275,5 +332,5 @@ class LedgerRows(Protocol):
     def cards_in_conflict(self, limit: int) -> list[bytes]: ...
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
-        """Return wristbands with a consumed record that no tap wrote, ignoring the given record and operation."""
+        """Return wristbands, sorted, with a consumed record that no tap wrote, ignoring one record and operation."""
         ...

@@ -71,7 +71,7 @@ class SalesJournalReader:
         else:
             wristbands = {card for number in self._logs.contexts for card in self._rows.cards_of_log(number, 0)}
         unposted: defaultdict[int, set[bytes]] = defaultdict(set)
-        for wristband in wristbands:
+        for wristband in self._rows.prefetch_taps(wristbands):
             transactions, postings = self._accounts.history(wristband)
             for tx in transactions:
                 if (tx.entry_id, CONTRA_ACCOUNT.get(tx.operation)) not in postings.lines:

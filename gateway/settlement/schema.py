@@ -7,6 +7,7 @@ from typing import Final
 import apsw
 
 from gateway.settlement.database import SCHEMA_VERSION, TAP_SCHEMA, select
+from gateway.settlement.rows import DERIVED_TABLES
 
 _TABLES: Final = {
     "revocation": "(body BLOB PRIMARY KEY) WITHOUT ROWID",
@@ -40,5 +41,5 @@ def create_missing_tables(db: apsw.Connection, *, read_only: bool) -> None:
 def clear_derived_tables(db: apsw.Connection) -> None:
     """Delete the data derived from entries and upgrade the schema, in the open transaction."""
     db.execute(f"DROP TABLE tap; {TAP_SCHEMA}; PRAGMA user_version={SCHEMA_VERSION}")
-    for table in ("abort", "claim", "line", "sums", "conflict", "taken"):
+    for table in DERIVED_TABLES:
         db.execute(f"DELETE FROM {table}")

@@ -16,7 +16,6 @@ from gateway.settlement.ledger import AbortRow, Account, PostingLines
 from gateway.settlement.schema import clear_derived_tables, create_missing_tables
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
-from mesh.core.codec import encode
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ENTRY_SEQ_MAX
@@ -81,11 +80,11 @@ WHERE operation IN ({operations}) AND seen IS NOT NULL GROUP BY log, operation
 _UNEXPLAINED: Final = """
 SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AND NOT EXISTS (
     SELECT 1 FROM tap AS earlier WHERE earlier.card = later.card AND earlier.written = later.consumed
-) LIMIT ?
+) ORDER BY card LIMIT ?
 """
 
 
-class SqliteRows:
+class SqliteRows(rows.NoPrefetch):
     """Implements :class:`gateway.settlement.rows.LedgerRows`, which documents the methods.
 
     Some names are kept for API compatibility: `held` selects all rows of a type, `keep` upserts a row, `set_aside`
@@ -151,6 +150,9 @@ class SqliteRows:
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return self._select_set("SELECT card FROM tap WHERE log = ? AND tap_id = ?", (log, tap_id))
 
+    def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
+        return {wristband for log, tap_id in taps for wristband in self.cards_of_tap(log, tap_id)}
+
     def _select_set(self, query: str, values: tuple[apsw.SQLiteValue, ...]) -> set[bytes]:
         return {value for (value,) in database.select(self._db, query, values)}
 
@@ -169,9 +171,7 @@ class SqliteRows:
         self.write_sums([sums])
         self._write_lines(wristband, lines)
         self._db.execute("DELETE FROM conflict WHERE card = ?", (wristband,))
-        for conflict in conflicts:
-            taps = encode([[tx.log, tx.seq, int(tx.named_operation), tx.amount_minor] for tx in conflict.facts])
-            row = (wristband, conflict.consumed, conflict.at_risk_minor, taps)
+        for row in rows.conflict_rows(wristband, conflicts):
             self._db.execute("INSERT INTO conflict VALUES (?, ?, ?, ?)", row)
 
     def _write_lines(self, wristband: bytes, lines: PostingLines) -> None:

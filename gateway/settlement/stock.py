@@ -185,14 +185,15 @@ class LedgerStock:
     def levels(self, taken: MovementLookup) -> list[ProductStock]:
         """Return the stock of every delivered product, sorted by bar and product."""
         names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
+        delivered = self._logs.stock.delivered()
         stocks = [
             ProductStock(
                 names[key[0]],
                 product_name(self._logs.catalogue, key[1]),
-                delivered,
+                delivered[key],
                 tuple(self._withdrawals(key, taken)),
             )
-            for key, delivered in self._logs.stock.delivered().items()
+            for key in self._rows.prefetch_taken(delivered)
         ]
         return sorted(stocks, key=lambda stock: (stock.bar, stock.product))
 

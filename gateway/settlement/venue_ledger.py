@@ -78,7 +78,7 @@ class VenueLedger:
     def accept(self, runs: Sequence[OfferedBatch]) -> list[BatchResult]:
         """Idempotently store and post the valid batches in `runs`. Return one result per batch, in order."""
         with self._posting_transaction():
-            outcomes = [self._ingest.ingest(batch) for batch in runs]
+            outcomes = self._ingest.ingest_all(runs)
         for log_id in dict.fromkeys(batch.log_id for batch in runs):
             log = self._logs.by_id.get(log_id)
             for head in log.heads if log is not None else ():
@@ -278,7 +278,7 @@ class VenueLedger:
             results.PostedConflict(
                 wristband, conflict.consumed, conflict.at_risk_minor, tuple(map(tap, conflict.facts))
             )
-            for wristband in self._rows.cards_in_conflict(limit)
+            for wristband in self._rows.prefetch_taps(self._rows.cards_in_conflict(limit))
             for conflict in self._accounts.account(wristband).conflicts
         ]
         return sorted(posted, key=lambda conflict: (conflict.card, conflict.consumed))[:limit]
@@ -289,7 +289,7 @@ class VenueLedger:
         names = {log.certificate.serial: log.certificate.name for log in self._logs.by_id.values()}
         counts: Counter[int] = Counter()
         uncorroborated: list[set[int]] = []
-        for wristband in self._rows.cards_in_conflict(cards_max):
+        for wristband in self._rows.prefetch_taps(self._rows.cards_in_conflict(cards_max)):
             account = self._accounts.account(wristband)
             counts.update({serials[tx.log] for branches in account.conflicts for tx in branches.facts})
             uncorroborated.append({serials[tx.log] for tx in uncorroborated_taps(account)})
@@ -351,7 +351,8 @@ class VenueLedger:
     def cards(self) -> Iterator[WristbandHistory]:
         """Yield the history of every wristband that has taps, sorted by id."""
         logs = (log.number for log in self._logs.by_id.values() if log.lane is Lane.MONEY)
-        for wristband in sorted({wristband for log in logs for wristband in self._rows.cards_of_log(log, 0)}):
+        wristbands = sorted({wristband for log in logs for wristband in self._rows.cards_of_log(log, 0)})
+        for wristband in self._rows.prefetch_taps(wristbands):
             yield self.card(wristband)
 
     def tap_times(self) -> dict[tuple[int, int], int]:
@@ -451,7 +452,7 @@ class VenueLedger:
 
     def borne_by_venue(self, limit: int) -> list[results.PostedReimbursement]:
         """Return up to `limit` reimbursements to owners of cloned wristbands."""
-        return closing.list_reimbursements(self._accounts, self._logs, limit)
+        return closing.list_reimbursements(self._rows, self._accounts, self._logs, limit)
 
     def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
         return closing.vouchers_used_twice(self._rows, self._logs)

@@ -17,16 +17,16 @@ CREATE TABLE {schema}.fiscal_acknowledgement (
 CREATE TABLE {schema}.log (
     number bigint PRIMARY KEY, log_id bytea NOT NULL UNIQUE, genesis bytea NOT NULL, contested_from bigint,
     entries bigint NOT NULL, changed bigint NOT NULL
-);
+) WITH (fillfactor = 50);
 CREATE TABLE {schema}.log_size (log bigint PRIMARY KEY, entries bigint NOT NULL, size_bytes bigint NOT NULL);
 CREATE TABLE {schema}.head (
     log bigint, branch bigint, seq bigint NOT NULL, id bytea NOT NULL, sum_minor bigint NOT NULL,
     verified bigint NOT NULL, PRIMARY KEY (log, branch)
 );
 CREATE TABLE {schema}.entry (log bigint, seq bigint, id bytea, data bytea NOT NULL, PRIMARY KEY (log, seq, id));
-CREATE TABLE {schema}.set_aside (
-    log bigint, seq bigint, id bytea, reason text COLLATE "C", PRIMARY KEY (log, seq, id, reason)
-);
+-- A reason is UTF-8 and may quote an invalid entry, so it may contain NUL or be too long for an index.
+CREATE TABLE {schema}.set_aside (log bigint NOT NULL, seq bigint NOT NULL, id bytea NOT NULL, reason bytea NOT NULL);
+CREATE UNIQUE INDEX ON {schema}.set_aside (log, seq, id, sha256(reason));
 CREATE TABLE {schema}.revocation (body bytea NOT NULL);
 CREATE UNIQUE INDEX ON {schema}.revocation (sha256(body));
 CREATE TABLE {schema}.forked (log_id bytea PRIMARY KEY, from_seq bigint NOT NULL);
@@ -58,7 +58,7 @@ CREATE TABLE {schema}.claim (
 CREATE TABLE {schema}.sums (
     card bytea PRIMARY KEY, card_liability bigint NOT NULL, venue_sales bigint NOT NULL, top_up_cash bigint NOT NULL,
     moved bigint NOT NULL, seen bytea
-);
+) WITH (fillfactor = 60);
 CREATE TABLE {schema}.line (
     card bytea, posting bytea, account bigint, amount_minor bigint NOT NULL, PRIMARY KEY (card, posting, account)
 );
@@ -69,3 +69,11 @@ CREATE TABLE {schema}.taken (
     bar text COLLATE "C", product bigint, nonce bytea, receipt bigint NOT NULL, quantity bigint NOT NULL,
     about bytea NOT NULL, PRIMARY KEY (bar, product, nonce)
 );
+
+-- Statistics from an event's first minutes would show a single log, wristband or bar, and lookups would then scan whole
+-- tables until the next ANALYZE. Without statistics, the planner assumes that a key is selective.
+ALTER TABLE {schema}.entry ALTER log SET STATISTICS 0, ALTER seq SET STATISTICS 0;
+ALTER TABLE {schema}.set_aside ALTER log SET STATISTICS 0;
+ALTER TABLE {schema}.tap ALTER card SET STATISTICS 0, ALTER log SET STATISTICS 0, ALTER tap_id SET STATISTICS 0;
+ALTER TABLE {schema}.line ALTER card SET STATISTICS 0;
+ALTER TABLE {schema}.taken ALTER bar SET STATISTICS 0, ALTER product SET STATISTICS 0;

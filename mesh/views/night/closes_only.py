@@ -21,7 +21,7 @@ from mesh.views.device_views import REPLAYED_KINDS, DeviceViews
 BatchReader: TypeAlias = Callable[[bytes, int, int], Iterator[EntryBatch]]
 """Like :meth:`mesh.views.night.holdings.Holdings.batches`."""
 
-_OPENING_ENTRIES: Final = 8
+OPENING_ENTRIES: Final = 8
 """The first sale of a money log is nearly always among this many entries."""
 
 
@@ -49,7 +49,7 @@ def fold_closes(views: DeviceViews, geneses: Mapping[bytes, Genesis], batches: B
 
 
 def _fold_first_sale(views: DeviceViews, log_id: bytes, batches: BatchReader) -> None:
-    for first_seq, last_seq in ((1, _OPENING_ENTRIES), (_OPENING_ENTRIES + 1, ENTRY_SEQ_MAX)):
+    for first_seq, last_seq in ((1, OPENING_ENTRIES), (OPENING_ENTRIES + 1, ENTRY_SEQ_MAX)):
         for batch in batches(log_id, first_seq, last_seq):
             views.closes.fold_money(batch)
             if views.closes.has_sales(log_id):
