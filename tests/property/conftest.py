@@ -1,3 +1,40 @@
+from contextlib import nullcontext
+
 import pytest
 
+from gateway.settlement.venue_ledger import VenueLedger
+from tests.ledger_stores import PostgresLedgers, SqliteLedgers
+from tests.memory_rows import MemoryRows
+
 pytest.register_assert_rewrite("tests.property.evening")
+
+POSTGRESQL = pytest.param("postgresql", marks=pytest.mark.full)
+
+
+@pytest.fixture(scope="session")
+def postgresql_ledgers(shared_postgres):
+    with shared_postgres.new_database() as address:
+        yield PostgresLedgers(address)
+
+
+@pytest.fixture(scope="session")
+def sqlite_ledgers():
+    return SqliteLedgers()
+
+
+@pytest.fixture(scope="module", params=["sqlite", POSTGRESQL])
+def ledgers(request):
+    """Run the test on both stores."""
+    return request.getfixturevalue(f"{request.param}_ledgers")
+
+
+@pytest.fixture(scope="module", params=["memory", pytest.param("sqlite", marks=pytest.mark.full), POSTGRESQL])
+def new_ledger(request):
+    """`with new_ledger(root) as ledger`: in memory, which is quickest, and on both stores."""
+    return new_memory_ledger if request.param == "memory" else request.getfixturevalue(f"{request.param}_ledgers").new
+
+
+def new_memory_ledger(root):
+    ledger = VenueLedger(MemoryRows(), root)
+    ledger.book_anew()
+    return nullcontext(ledger)

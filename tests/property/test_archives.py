@@ -1,16 +1,13 @@
 """The archive of any history verifies, and has the amounts of the ledger that wrote it."""
 
 import tempfile
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.ledger import Account
 from gateway.settlement.service import find_bad_signatures
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
 from mesh.shell.archive.archive import verify_archive, write_archive
@@ -24,11 +21,11 @@ from tests.property.test_reckoning import nights
 @pytest.mark.full
 @settings(max_examples=settings().max_examples // 4)
 @given(nights())
-def test_archive_has_the_report_and_the_losses_of_its_ledger(night):
+def test_archive_has_the_report_and_the_losses_of_its_ledger(ledgers, night):
     with tempfile.TemporaryDirectory() as scratch:
         service = night.logs[0].device.venue.device("Ledger", Role.SETTLEMENT)
         directory, path = service.write_directory(Path(scratch, "ledger")), Path(scratch, "night.zip")
-        with closing(SqliteLedger(directory / DATABASE_FILE, night.root)) as ledger:
+        with ledgers.open(directory, night.root) as ledger:
             ledger.accept([OfferedBatch(*batch) for log in night.logs for batch in log.runs()])
             while work := ledger.next_unverified(1000):
                 ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))

@@ -6,18 +6,14 @@ The oracle is the readers' wristband view. Losses are recomputed from the raw en
 from __future__ import annotations
 
 import random
-import tempfile
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from contextlib import closing
 from functools import cache
-from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
 from gateway.settlement.report import ledger_report
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch, parse_genesis
@@ -30,6 +26,7 @@ from mesh.entries.wristband_record import decode_record, is_parent, is_writer, k
 from mesh.views.device_views import DeviceViews
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
+from tests.ledger_stores import SqliteLedgers
 from tests.memory_rows import MemoryRows
 
 SEEDS: Final = range(20)
@@ -177,14 +174,6 @@ def wristbands_with_gaps(evening: Evening, views: DeviceViews) -> set[bytes]:
 # -- The ledger's side ----------------------------------------------------------------------------------------------
 
 
-def post_to_sqlite(evening: Evening, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        closing(SqliteLedger(Path(directory) / "settlement.db", evening.venue.root)) as ledger,
-    ):
-        return post_to(ledger, arriving)
-
-
 def post_to(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
     for batch in arriving:
         ledger.accept(batch)
@@ -203,19 +192,21 @@ def split_batches(evening: Evening) -> list[OfferedBatch]:
 def post_in_order(seed: int) -> tuple[Evening, list[OfferedBatch], dict[str, Any]]:
     evening = Evening(seed)
     in_order = split_batches(evening)
-    return evening, in_order, post_to_sqlite(evening, [in_order])
+    with SqliteLedgers().new(evening.venue.root) as ledger:
+        return evening, in_order, post_to(ledger, [in_order])
 
 
 @pytest.mark.proves("S1.12")
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(seed: int) -> None:
+def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(ledgers, seed):
     evening, in_order, books = post_in_order(seed)
     views = readers(evening)
     # A batch that arrives before its predecessor has to be sent again, so whole logs follow the shuffled batches.
     shuffled = evening.rng.sample([*in_order, *in_order[:5]], len(in_order) + min(5, len(in_order)))
     logs = evening.rng.sample(evening.logs, len(evening.logs))
     by_log = [[OfferedBatch(*run) for run in log.runs()] for log in logs]
-    assert post_to_sqlite(evening, [*([run] for run in shuffled), *by_log]) == books
+    with ledgers.new(evening.venue.root) as ledger:
+        assert post_to(ledger, [*([run] for run in shuffled), *by_log]) == books
     accounts = {card: views.cards.account(card) for card in views.cards.cards()}
     unclear = wristbands_with_gaps(evening, views)
     debts = {card: -account.balance_minor for card, account in accounts.items() if account.balance_minor < 0}

@@ -9,10 +9,8 @@ import pytest
 from gateway.backends.local_ledger import open_local_ledger
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import ledger_report
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.commands.cases_json import cases_document
 from mesh.core.chain import encode_batch
@@ -98,7 +96,7 @@ def upload(ledger, batches):
 
 @pytest.mark.proves("C3")
 @pytest.mark.parametrize("seed", SEEDS)
-def test_decisions_converge_and_never_pay_twice(seed, tmp_path):
+def test_decisions_converge_and_never_pay_twice(ledgers, seed, tmp_path):
     dispute = Dispute(seed)
     replica = dispute.replica()
     account = replica.account(dispute.band)
@@ -118,17 +116,17 @@ def test_decisions_converge_and_never_pay_twice(seed, tmp_path):
     replica.views, reference = views, cases_document(replica.source, replica.cases())
     assert [replica.standing(chip) for chip in dispute.chips] == expected
 
-    path, half = tmp_path / DATABASE_FILE, len(arrived.runs) // 2
-    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+    half = len(arrived.runs) // 2
+    with ledgers.open(tmp_path, VENUE.root) as ledger:
         ledger.accept([OfferedBatch(b.log_id, len(b.entries), encode_batch(b.entries)) for b in arrived.runs[:half]])
-    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+    with ledgers.open(tmp_path, VENUE.root) as ledger:
         upload(ledger, arrived.runs)
         report = ledger_report(ledger)
         ledger.book_anew()
         assert ledger_report(ledger) == report
     assert report["balanced"] and report["accounts"]["borne_by_venue"] == credited_minor
     assert not verify_ledger(tmp_path, VENUE.root).differences
-    with open_ledger_cases(path.parent, VENUE.root) as source:
+    with open_ledger_cases(tmp_path, VENUE.root) as source:
         assert cases_document(source, find_cases(source)) == reference
 
     books = audit(arrived, dispute.rng, RULES_LATEST)

@@ -44,10 +44,10 @@ SITUATIONS = {
 }
 
 
-def check_evening(seed, directory, steps):
+def check_evening(ledgers, seed, directory, steps):
     """Play an evening, compare every report with its tally, and return the situations that occurred."""
     evening = play_evening(seed, directory / str(seed), steps)
-    outcome = Outcome(evening)
+    outcome = Outcome(evening, ledgers)
     for check in CHECKS:
         check(outcome)
     return evening.seen
@@ -55,19 +55,19 @@ def check_evening(seed, directory, steps):
 
 @pytest.mark.proves("S3.12")
 @pytest.mark.parametrize("seed", [0, 1], ids=["with cash rounding", "without"])
-def test_cash_receipts_and_reports_agree(tmp_path, seed):
-    seen = check_evening(seed, tmp_path, steps=50)
+def test_cash_receipts_and_reports_agree(ledgers, tmp_path, seed):
+    seen = check_evening(ledgers, seed, tmp_path, steps=50)
     assert len(SITUATIONS & {*+seen}) > len(SITUATIONS) / 2
 
 
 @pytest.mark.full
 @pytest.mark.long
-def test_they_agree_in_every_situation(tmp_path):
-    seen = sum((check_evening(seed, tmp_path, steps=90) for seed in range(2, 8)), Counter())
+def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
+    seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in range(2, 8)), Counter())
     assert not SITUATIONS - seen.keys()
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(8, 200))
-def test_they_agree_on_many_evenings(tmp_path, seed):
-    check_evening(seed, tmp_path, steps=120)
+def test_they_agree_on_many_evenings(ledgers, tmp_path, seed):
+    check_evening(ledgers, seed, tmp_path, steps=120)

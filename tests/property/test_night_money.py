@@ -6,7 +6,6 @@ from functools import cache
 import pytest
 
 from gateway.settlement.ledger import Account
-from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.payment_methods import PaymentMethod
@@ -16,7 +15,6 @@ from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from tests.factory import LogWriter
 from tests.held_logs import HeldLogs, acknowledgements
-from tests.memory_rows import MemoryRows
 from tests.property import test_books
 from tests.register_log import by_tap, cash, line
 
@@ -76,23 +74,24 @@ class Evening(test_books.Evening):
 
 
 @cache
-def play(seed):
+def play(new_ledger, seed):
+    """Return the ledger's accounts and takings, and a device's report of the same entries."""
     evening = Evening(seed)
-    ledger, logs = VenueLedger(MemoryRows(), evening.venue.root), [*evening.logs, evening.office]
-    ledger.book_anew()
-    ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
-    contested = [(log.log_id, log.from_seq) for log in ledger.contested_logs(100)]
+    logs = [*evening.logs, evening.office]
+    with new_ledger(evening.venue.root) as ledger:
+        ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
+        contested = [(log.log_id, log.from_seq) for log in ledger.contested_logs(100)]
+        accounts, takings = ledger.totals().accounts, ledger.takings()
     settled = {log.log_id: (log, evening.rng.randint(0, log.head_seq), None) for log in evening.logs}
     logs.append(acknowledgements(evening.venue, *settled.values()))
     held = HeldLogs(evening.venue, logs, seed=seed, revocations=evening.revocations, contested=contested)
-    return ledger, held.money()
+    return accounts, takings, held.money()
 
 
 @pytest.mark.proves("C8")
 @pytest.mark.parametrize("seed", SEEDS)
-def test_losses_and_balances_equal_the_ledgers_accounts(seed):
-    ledger, money = play(seed)
-    accounts = ledger.totals().accounts
+def test_losses_and_balances_equal_the_ledgers_accounts(new_ledger, seed):
+    accounts, _, money = play(new_ledger, seed)
     for account in (Account.LOSS, Account.SUSPENSE, Account.BORNE_BY_VENUE):
         listed = sum(loss.amount_minor for loss in money.losses if loss.account == account.name.lower())
         assert listed == accounts[account], account
@@ -101,9 +100,8 @@ def test_losses_and_balances_equal_the_ledgers_accounts(seed):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_sales_and_drawers_equal_the_takings(seed):
-    ledger, money = play(seed)
-    report = ledger.takings()
+def test_sales_and_drawers_equal_the_takings(new_ledger, seed):
+    _, report, money = play(new_ledger, seed)
     expected = {
         device.serial: (one.sold_minor - one.refunded_minor + one.by_method.total(), one.topped_up_minor)
         for device, one in report.by_device()
@@ -121,8 +119,8 @@ def test_sales_and_drawers_equal_the_takings(seed):
     assert {drawer for drawer in drawers if not drawer[1]} <= open_shifts
 
 
-def test_the_histories_have_losses_for_many_reasons():
-    reasons = {loss.reason for seed in SEEDS for loss in play(seed)[1].losses}
+def test_the_histories_have_losses_for_many_reasons(new_ledger):
+    reasons = {loss.reason for seed in SEEDS for loss in play(new_ledger, seed)[2].losses}
     assert reasons >= {
         "double_spend",
         "invalid_credit",

@@ -4,14 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Lane
 from mesh.replication.events import BatchImported
 from mesh.replication.messages import Digest, FrontierPart
 from tests.factory import LogWriter, Wristband
 from tests.harness import World, runs_of
-from tests.memory_rows import MemoryRows
 from tests.pieces import filled, genesis_of
 from tests.quotas import (
     BAR,
@@ -69,32 +67,33 @@ def check_node(logs, node):
 
 
 @given(SHAPES, RANDOM)
-def test_verdict_and_everything_within_quota_are_independent_of_order(shapes, random):
-    logs, mote, ledger = write_logs(shapes), World().join(OTHER), VenueLedger(MemoryRows(), VENUE.root)
+def test_verdict_and_everything_within_quota_are_independent_of_order(new_ledger, shapes, random):
+    logs, mote = write_logs(shapes), World().join(OTHER)
     queues = [(log, runs_of(log, length=random.randint(1, 6))) for log in logs]
-    while queues := [queue for queue in queues if queue[1]]:
-        log, runs = random.choice(queues)
-        run = runs.pop(0)
-        for _ in range(random.randint(1, 2)):
-            mote.post(BatchImported(genesis_of(log), run))
-            ledger.accept([OfferedBatch(run.log_id, len(run.ids), run.blob)])
-    check_node(logs, mote.node)
-    check_replica(logs, ledger.quotas, {log.log_id: log.heads[0].seq for log in ledger.heads()})
-    assert ledger.quotas.all() == [usage for usage in mote.node.quotas.all() if usage.logs]
+    with new_ledger(VENUE.root) as ledger:
+        while queues := [queue for queue in queues if queue[1]]:
+            log, runs = random.choice(queues)
+            run = runs.pop(0)
+            for _ in range(random.randint(1, 2)):
+                mote.post(BatchImported(genesis_of(log), run))
+                ledger.accept([OfferedBatch(run.log_id, len(run.ids), run.blob)])
+        check_node(logs, mote.node)
+        check_replica(logs, ledger.quotas, {log.log_id: log.heads[0].seq for log in ledger.heads()})
+        assert ledger.quotas.all() == [usage for usage in mote.node.quotas.all() if usage.logs]
 
 
 @given(SHAPES, RANDOM)
-def test_sales_inside_a_cutoff_are_booked_in_any_order(shapes, random):
+def test_sales_inside_a_cutoff_are_booked_in_any_order(new_ledger, shapes, random):
     sales = [LogWriter(FAULTY, number=50 + number) for number in range(LOGS + 2)]
     for number, log in enumerate(sales):
         band = Wristband(VENUE, number)
         band.issue(log, 2000)
         band.sell(log, 650)
     logs = [*write_logs(shapes), *sales, revocation(*((log, 2) for log in sales))]
-    ledger = VenueLedger(MemoryRows(), VENUE.root)
-    for _ in range(2):  # Gateways retry refused logs.
-        offer(ledger, *random.sample(logs, len(logs)))
-    assert [left for _, left in ledger.left_on_wristbands(99)] == [1350] * len(sales)
+    with new_ledger(VENUE.root) as ledger:
+        for _ in range(2):  # Gateways retry refused logs.
+            offer(ledger, *random.sample(logs, len(logs)))
+        assert [left for _, left in ledger.left_on_wristbands(99)] == [1350] * len(sales)
 
 
 @pytest.mark.full

@@ -9,10 +9,9 @@ import importlib.util
 import random
 import ssl
 import sys
-import tempfile
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
@@ -24,7 +23,6 @@ from hypothesis import strategies as st
 
 from gateway.settlement.report import ledger_report
 from gateway.settlement.service import find_bad_signatures
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, encode_batch, parse_genesis, validate_batch
@@ -214,12 +212,9 @@ class Deliveries:
         return [entry for run in control for entry in map(decode_entry, run.entries) if entry.kind == kind]
 
 
-def build_ledger_report(arrived: Deliveries) -> dict[str, Any]:
+def build_ledger_report(ledgers, arrived):
     offered = [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in arrived.runs]
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        closing(SqliteLedger(Path(directory) / "settlement.db", arrived.root)) as ledger,
-    ):
+    with ledgers.new(arrived.root) as ledger:
         for _ in offered:
             # Retry batches that arrived before their predecessors.
             if all(outcome.code is not BatchStatus.NEED for outcome in ledger.accept(offered)):
@@ -281,14 +276,14 @@ def assert_matches_views(books: Any, views: DeviceViews) -> None:
 @pytest.mark.proves("C5")
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))
-def test_a_stranger_comes_to_the_books_of_the_settlement_service_and_of_every_device(night: Night, seed: int) -> None:
+def test_a_stranger_comes_to_the_books_of_the_settlement_service_and_of_every_device(ledgers, night, seed):
     rng = random.Random(seed)
     runs = cut(night.logs, rng)
     runs += rng.choices(runs, k=4)
     arrived = Deliveries(night.root, rng.sample(runs, len(runs)))
     views = build_views(arrived)
     books = audit(arrived, rng, views.money_rules())
-    assert_matches_ledger(books, build_ledger_report(arrived))
+    assert_matches_ledger(books, build_ledger_report(ledgers, arrived))
     assert_matches_views(books, views)
 
 

@@ -22,7 +22,6 @@ from hypothesis import strategies as st
 
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import ledger_report
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
@@ -233,27 +232,22 @@ def test_only_ancestors_of_the_cutoff_are_valid_in_a_forked_log(
 # -- Settlement ----------------------------------------------------------------------------------------------------
 
 
-def books(batches: Iterable[Sequence[OfferedBatch]]) -> dict[str, object]:
+def books(ledgers, batches):
     with tempfile.TemporaryDirectory() as directory:
-        path = Path(directory) / "settlement.db"
-        store = SqliteLedger(path, VENUE.root)
-        for batch in batches:
-            assert all(o.code is not BatchStatus.REFUSED for o in store.accept(list(batch)))
-        before = ledger_report(store)
-        store.close()
-        again = SqliteLedger(path, VENUE.root)
-        try:
-            assert ledger_report(again) == before, "a restart changed the books"
-            return {**before, "epoch": ""}
-        finally:
-            again.close()
+        with ledgers.open(Path(directory), VENUE.root) as ledger:
+            for batch in batches:
+                assert all(o.code is not BatchStatus.REFUSED for o in ledger.accept(list(batch)))
+            before = ledger_report(ledger)
+        with ledgers.open(Path(directory), VENUE.root) as ledger:
+            assert ledger_report(ledger) == before, "a restart changed the books"
+    return {**before, "epoch": ""}
 
 
 @pytest.mark.proves("M7")
 @settings(max_examples=60)
 @given(st.data())
 @pytest.mark.full
-def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_readers(data: st.DataObject) -> None:
+def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_readers(ledgers, data):
     evening = data.draw(evenings())
     statements = data.draw(revocations(evening))
     office = LogWriter(CONTROL, Lane.CONTROL)
@@ -264,8 +258,8 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
         OfferedBatch(r.log_id, len(r.entries), encode_batch(r.entries)) for log in logs for r in runs_of(log, length=3)
     ]
     shuffled = data.draw(st.permutations(runs))
-    first = books([runs])
-    assert books([shuffled[: len(shuffled) // 2], shuffled, runs, shuffled]) == first
+    first = books(ledgers, [runs])
+    assert books(ledgers, [shuffled[: len(shuffled) // 2], shuffled, runs, shuffled]) == first
     stored = {entry for log in evening.logs for entry in log.entries}
     expected = expect(evening.logs, evening.contested, trusted_by(statements, stored, evening.contested))
     assert first["balanced"]

@@ -17,7 +17,6 @@ from mesh.entries.sale import SaleBody
 from mesh.entries.stock import Delivery
 from mesh.views.lists.stock import stock_levels_at
 from tests.factory import LogWriter, Venue
-from tests.memory_rows import MemoryRows
 from tests.stocked import PRODUCTS, Office, Register, offered
 
 SEEDS: Final = range(60)
@@ -114,28 +113,27 @@ def ask(evening: Evening, ledger: VenueLedger) -> None:
 
 @pytest.mark.proves("S3.9", "S3.10")
 @pytest.mark.parametrize("seed", SEEDS)
-def test_stock_is_that_of_single_things_taken_one_by_one_in_whatever_order_sales_arrive(seed: int) -> None:
+def test_stock_is_that_of_single_things_taken_one_by_one_in_whatever_order_sales_arrive(new_ledger, seed):
     evening = Evening(seed)
-    ledger = VenueLedger(MemoryRows(), evening.venue.root)
-    ledger.book_anew()
-    pieces = offered(evening.logs, entries_max=evening.rng.randint(1, 4))
-    for piece in evening.rng.sample([*pieces, *pieces], 2 * len(pieces)):
-        ledger.accept([piece])
-        if evening.rng.random() < 0.2:
-            ask(evening, ledger)
-        assert all(shelf.left >= 0 for shelf in ledger.stock())
-    logs = evening.rng.sample(evening.logs, len(evening.logs))
-    ledger.accept(offered(logs))
-    assert not ledger.bars_behind()
-    found = {(shelf.bar, shelf.product): (shelf.left, Counter(dict(shelf.oversold))) for shelf in ledger.stock()}
-    expected = {}
-    for (bar, product), delivered in evening.delivered.items():
-        things = evening.things(bar, product)
-        expected[bar, NAMES[product]] = max(0, delivered - len(things)), Counter(things[delivered:])
-    assert found == expected
-    before = ledger.stock()
-    ledger.book_anew()
-    assert ledger.stock() == before, "what follows from entries is made anew, and the shop keeps what it took"
+    with new_ledger(evening.venue.root) as ledger:
+        pieces = offered(evening.logs, entries_max=evening.rng.randint(1, 4))
+        for piece in evening.rng.sample([*pieces, *pieces], 2 * len(pieces)):
+            ledger.accept([piece])
+            if evening.rng.random() < 0.2:
+                ask(evening, ledger)
+            assert all(shelf.left >= 0 for shelf in ledger.stock())
+        logs = evening.rng.sample(evening.logs, len(evening.logs))
+        ledger.accept(offered(logs))
+        assert not ledger.bars_behind()
+        found = {(shelf.bar, shelf.product): (shelf.left, Counter(dict(shelf.oversold))) for shelf in ledger.stock()}
+        expected = {}
+        for (bar, product), delivered in evening.delivered.items():
+            things = evening.things(bar, product)
+            expected[bar, NAMES[product]] = max(0, delivered - len(things)), Counter(things[delivered:])
+        assert found == expected
+        before = ledger.stock()
+        ledger.book_anew()
+        assert ledger.stock() == before, "what follows from entries is made anew, and the shop keeps what it took"
 
 
 def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
@@ -147,12 +145,13 @@ def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
 
 
 @pytest.mark.parametrize("seed", range(0, 60, 6))
-def test_register_knows_the_same_of_its_own_bar_as_long_as_the_shop_took_nothing(seed: int) -> None:
+def test_register_knows_the_same_of_its_own_bar_as_long_as_the_shop_took_nothing(new_ledger, seed):
     evening = Evening(seed)
-    ledger = VenueLedger(MemoryRows(), evening.venue.root)
-    ledger.accept(offered(evening.logs))
+    with new_ledger(evening.venue.root) as ledger:
+        ledger.accept(offered(evening.logs))
+        stock = ledger.stock()
     signed = [sale for bar in evening.bars if bar.name == "Bar A" for sale in bar.sales]
     delivered = Delivery(evening.delivered).places
     known = stock_levels_at("Bar A", delivered, [*signed, *signed[:2]])
-    told = {shelf.product: (shelf.left, sum(shelf.lacked)) for shelf in ledger.stock() if shelf.bar == "Bar A"}
+    told = {shelf.product: (shelf.left, sum(shelf.lacked)) for shelf in stock if shelf.bar == "Bar A"}
     assert {NAMES[product]: (level.left, level.oversold) for product, level in known.items()} == told

@@ -25,13 +25,25 @@ _COLUMNS: Final = """
 SELECT attname::text, typname::text FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
 WHERE attrelid = %s::text::regclass AND attnum > 0 ORDER BY attnum
 """
+_TEXT_AS_BYTES: Final = frozenset({"reason"})
+"""The columns that are TEXT in SQLite and bytea in PostgreSQL."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Table:
     name: str
-    columns: str
+    columns: tuple[str, ...]
     types: tuple[str, ...]
+
+    @property
+    def sqlite_insert(self) -> str:
+        values = ("CAST(? AS TEXT)" if column in _TEXT_AS_BYTES else "?" for column in self.columns)
+        return f"INSERT INTO {self.name} ({', '.join(self.columns)}) VALUES ({', '.join(values)})"
+
+    @property
+    def sqlite_select(self) -> str:
+        values = (f"CAST({column} AS BLOB)" if column in _TEXT_AS_BYTES else column for column in self.columns)
+        return f"SELECT {', '.join(values)} FROM {self.name}"
 
 
 def export_ledger(snapshot: Session, path: Path) -> int:
@@ -41,8 +53,7 @@ def export_ledger(snapshot: Session, path: Path) -> int:
         with db:
             create_missing_tables(db, read_only=False)
             for table in _describe_tables(snapshot):
-                insert = f"INSERT INTO {table.name} ({table.columns}) VALUES ({', '.join('?' * len(table.types))})"
-                db.executemany(insert, snapshot.copy_out(table.name, table.types))
+                db.executemany(table.sqlite_insert, snapshot.copy_out(table.name, table.types))
         return finish_backup(db, f"the ledger in {snapshot.database}")
 
 
@@ -50,8 +61,8 @@ def import_ledger(db: apsw.Connection, session: Session) -> None:
     """Replace all rows and the epoch with those of a SQLite ledger, in the open transaction, and read them back."""
     for table in _describe_tables(session):
         session.execute(f"DELETE FROM {{schema}}.{table.name}")
-        session.copy_in(table.name, table.types, _read_table(db, table))
-        if _digest(_read_table(db, table)) != _digest(session.copy_out(table.name, table.types)):
+        session.copy_in(table.name, table.types, db.execute(table.sqlite_select))
+        if _digest(db.execute(table.sqlite_select)) != _digest(session.copy_out(table.name, table.types)):
             raise StorageError(f"the copy of the table {table.name} differs from the original; nothing was changed")
         session.execute(f"ANALYZE {{schema}}.{table.name}")
     (epoch,) = database.select(db, "SELECT epoch FROM store")
@@ -61,11 +72,7 @@ def import_ledger(db: apsw.Connection, session: Session) -> None:
 def _describe_tables(session: Session) -> Iterator[_Table]:
     for name in _TABLES:
         columns, types = zip(*session.execute(_COLUMNS, (f"{session.database.schema}.{name}",)), strict=True)
-        yield _Table(name, ", ".join(columns), types)
-
-
-def _read_table(db: apsw.Connection, table: _Table) -> Iterable[Row]:
-    return db.execute(f"SELECT {table.columns} FROM {table.name}")
+        yield _Table(name, columns, types)
 
 
 def _digest(rows: Iterable[Row]) -> int:

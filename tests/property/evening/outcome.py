@@ -8,8 +8,6 @@ from io import StringIO
 
 from click.testing import CliRunner
 
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.cli import main
 from mesh.core.chain import encode_batch
@@ -22,7 +20,7 @@ BATCH_ENTRIES = 50
 
 
 class Outcome:
-    def __init__(self, evening):
+    def __init__(self, evening, ledgers):
         venue = evening.venue
         self.stations, self.tally, self.cancellations = evening.stations, evening.tally, evening.cancellations
         self.root, self.office = venue.authority.root, venue.office.directory
@@ -34,7 +32,7 @@ class Outcome:
                     self.logs[log.log_id] = [entry for batch in store.runs(log.log_id) for entry in batch]
         self.ledger = self.office.with_name("settlement")
         venue.authority.device("settlement", Role.SETTLEMENT).write_directory(self.ledger)
-        with closing(SqliteLedger(self.ledger / DATABASE_FILE, self.root)) as ledger:
+        with ledgers.open(self.ledger, self.root) as ledger:
             for result in ledger.accept([OfferedBatch(*batch) for batch in self.batches()]):
                 assert result.code is BatchStatus.ACCEPTED and not result.set_aside, result
         entries = [entry for entries in self.logs.values() for entry in entries]
