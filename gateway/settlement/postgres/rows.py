@@ -82,7 +82,7 @@ class PostgresRows:
 
     def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
         query = "SELECT * FROM {schema}.log WHERE changed >= %s ORDER BY changed"
-        return [rows.LogRow._make(row) for row in self._run(query, (changed,))]
+        return [rows.LogRow._make(row) for row in self._run(query, changed)]
 
     def keep(self, row: rows.WritableRow) -> None:
         if isinstance(row, rows.QuarantineRow):
