@@ -27,9 +27,10 @@ bootstrap:
   # Read only when the cluster is created. Change it later with `patronictl edit-config`.
   dcs:
     # A lost primary is replaced after `ttl` seconds. Patroni requires ttl >= 20 and ttl >= loop_wait + 2 * retry_timeout.
+    # The new primary commits a few loops later, once a replica follows it.
     ttl: 20
-    loop_wait: 2
-    retry_timeout: 8
+    loop_wait: 1
+    retry_timeout: 9
     # Every commit waits for a replica, and only that replica can be promoted. Without a replica, commits wait.
     synchronous_mode: true
     synchronous_mode_strict: true
