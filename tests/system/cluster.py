@@ -143,10 +143,14 @@ class Cluster(ExitStack):
         address = self.primary().superuser_address()
         self.run(self.programs / "psql", address, "--file=setup.sql", stdin=f"{self.password}\n" * 2)
 
+    @property
+    def hosts(self):
+        return ",".join(f"{HOST}:{node.port}" for node in self.nodes)
+
     def address(self):
         """Return the `ledger` setting, which names every node."""
-        hosts = ",".join(f"{HOST}:{node.port}" for node in self.nodes)
-        return f"postgresql://tapmesh:{self.password}@{hosts}/tapmesh?sslmode=verify-full&sslrootcert={self.authority}"
+        tls = f"sslmode=verify-full&sslrootcert={self.authority}"
+        return f"postgresql://tapmesh:{self.password}@{self.hosts}/tapmesh?{tls}"
 
 
 class SynchronousPair(Cluster):
