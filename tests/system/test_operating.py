@@ -28,7 +28,9 @@ from tests.system.test_namespaces import _may_make_namespaces
 
 DOCS: Final = TREE / "docs"
 PAGES: Final = [DOCS / link for link in re.findall(r"\((operating/.+?)\)", (DOCS / "OPERATING.md").read_text("utf-8"))]
-MANUAL: Final = "\n".join(page.read_text("utf-8") for page in PAGES)
+POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
+"""It has its own machines, and tests/system/test_operating_postgresql.py runs it."""
+MANUAL: Final = "\n".join(page.read_text("utf-8") for page in PAGES if page != POSTGRESQL_PAGE)
 ADDRESSES: Final = {
     "office": "192.0.2.10",
     "settlement": "192.0.2.20",
@@ -62,12 +64,13 @@ class Block:
     text: str
 
 
-def blocks() -> list[Block]:
+def blocks(text: str = MANUAL) -> list[Block]:
     found = []
-    for match in _FENCE.finditer(MANUAL):
+    for match in _FENCE.finditer(text):
         *machines, last = match["words"].split()
         running = last == "running"
         found.append(Block(match["what"], tuple(machines if running else [*machines, last]), running, match["text"]))
+    assert len(re.findall(r"^```\S", text, re.MULTILINE)) == len(found), "every block with an info string is run"
     return found
 
 
@@ -190,9 +193,11 @@ class Machines:
     def execute(self, block: Block) -> None:
         match block.kind:
             case "sh" if block.running:
-                self.start(block.machines[0], block.text)
+                for machine in block.machines:
+                    self.start(machine, block.text)
             case "sh":
-                self.run(block.machines[0], block.text)
+                for machine in block.machines:
+                    self.run(machine, block.text)
             case "typed":
                 self.type(block.machines[0], block.text.splitlines())
             case "stop":
@@ -223,7 +228,7 @@ class Machines:
         command = self.command(machine, f"exec {self.substitute(machine, text)}")
         terminal = Terminal(command, self.directory / machine, self.environment(machine))
         self.terminals[machine] = terminal
-        terminal.until("READY")
+        terminal.until("READY", "STANDBY")
 
     def type(self, machine: str, lines: list[str]) -> None:
         terminal = self.terminals[machine]
@@ -245,15 +250,20 @@ class Machines:
             band.close()
 
 
-@contextmanager
-def place(ip: str, directory: Path) -> Iterator[Machines]:
-    """Yield the manual's machines, and remove them afterwards."""
-    made = Machines(ip, directory)
+def install_command(directory: Path) -> None:
+    """Create `bin/tapmesh`, which runs this source tree."""
     (directory / "bin").mkdir()
     command = directory / "bin" / "tapmesh"
     code = "from mesh.cli import main; main(prog_name='tapmesh')"
     command.write_text(f'#!/bin/sh\nexec {sys.executable} -c "{code}" "$@"\n', encoding="utf-8")
     command.chmod(0o755)
+
+
+@contextmanager
+def place(ip: str, directory: Path) -> Iterator[Machines]:
+    """Yield the manual's machines, and remove them afterwards."""
+    made = Machines(ip, directory)
+    install_command(directory)
     try:
         made.build()
         yield made
@@ -286,5 +296,3 @@ def test_manual_runs_from_setup_to_closing(
 def test_manual_covers_every_machine_and_no_block_is_skipped() -> None:
     assert sorted(PAGES) == sorted((DOCS / "operating").iterdir())
     assert {machine for block in blocks() for machine in block.machines} == set(ADDRESSES)
-    fences = re.findall(r"^```(\S.*)$", MANUAL, re.MULTILINE)
-    assert len(fences) == len(blocks()), "every block with an info string is carried out"
