@@ -36,6 +36,7 @@ async def serve_metrics(listeners: list[trio.abc.Listener[trio.SocketStream]], m
             case "GET" | "OPTIONS", "/healthz":
                 return _text(HTTPStatus.OK, "alive")
             case "GET" | "OPTIONS", "/readyz":
+                await monitor.yield_to_tap()
                 obstacle = monitor.obstacle()
                 return _text(HTTPStatus.SERVICE_UNAVAILABLE, obstacle) if obstacle else _text(HTTPStatus.OK, "ready")
             case "GET" | "OPTIONS", "/metrics":

@@ -58,11 +58,13 @@ def _obstacle(device: Device) -> str | None:
 
 async def _collect_device(device: Device) -> list[Sample]:
     await device.precedence.yield_to_tap()
+    warnings = warning_samples(current_alerts(device))
+    await device.precedence.yield_to_tap()  # Each step visits every log, which takes milliseconds at a large event.
     return [
         ENTRIES.sample(device.entries_held),
         UNVERIFIED.sample(device.verifier.pending),
         DOUBLE_SPENDS.sample(len(device.prover.proofs.wristbands)),
-        *warning_samples(current_alerts(device)),
+        *warnings,
     ]
 
 
