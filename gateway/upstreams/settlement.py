@@ -80,21 +80,31 @@ class SettlementClient:
         is_revoked: Callable[[int], bool] = lambda serial: False,
     ) -> None:
         """`is_revoked` is called with the server's certificate serial number before every request."""
-        from gateway.upstreams.http_client import HttpClient  # noqa: PLC0415  (parsing addresses needs no httpx2)
-
-        self.address = address
         self._identity = identity
         self._is_revoked = is_revoked
+        self._context = client_context(identity)
+        self._peer_der = b""
+        self.peer: DeviceCertificate | None = None
+        """The server's certificate, after the first connection."""
+        self.address = address
+
+    @property
+    def address(self) -> SettlementAddress:
+        """The service's address. Call :meth:`close` before changing it."""
+        return self._address
+
+    @address.setter
+    def address(self, address: SettlementAddress) -> None:
+        from gateway.upstreams.http_client import HttpClient  # noqa: PLC0415  (parsing addresses needs no httpx2)
+
+        self._address = address
         self._http = HttpClient(
             Endpoint(address.host, address.port),
-            client_context(identity),
+            self._context,
             body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
             check_server=self._check_server,
             reconnects=False,
         )
-        self._peer_der = b""
-        self.peer: DeviceCertificate | None = None
-        """The server's certificate, after the first connection."""
 
     async def heads(self) -> settlement_api.HeadsResponse:
         """Fetch the service's epoch and the heads of its logs."""
