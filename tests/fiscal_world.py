@@ -32,7 +32,6 @@ from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.server import _json
 from gateway.fiscal_trial.vat import VAT_RATES
-from gateway.settlement.fiscal_marks import FiscalAckRegression
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
@@ -286,7 +285,7 @@ class Agent:
         self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, lambda low, high: low)
         tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, throttle)
         self.client = FiscalClient(self.api, tokens, throttle)
-        publisher = AcknowledgementPublisher(self, sent.values(), self.news.append)
+        publisher = AcknowledgementPublisher(self.put, sent.values(), self.news.append)
         self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._context, publisher.on_progress)
         publisher.publish(self.system.chain)
 
@@ -295,7 +294,7 @@ class Agent:
         self.directory = directory
         self.starts()
         records = await fetch_records(self.client, *self.api.systems)
-        self.system.take_over(History(records))
+        await self.system.take_over(History(records))
 
     async def finishes(self) -> None:
         """Deliver all entries, and run without faults until the queue is empty."""
@@ -308,9 +307,8 @@ class Agent:
 
     def put(self, mark: FiscalMark) -> None:
         """As :class:`gateway.settlement.fiscal_marks.FiscalAckStore` does."""
-        if self.marks and mark.receipt < self.marks[mark.register].receipt:
-            raise FiscalAckRegression
-        self.marks[mark.register] = decode_stored_mark(mark.encode())
+        if not self.marks or mark.receipt >= self.marks[mark.register].receipt:
+            self.marks[mark.register] = decode_stored_mark(mark.encode())
 
     async def works(self) -> bool:
         """Run one step. Return True if work remains."""

@@ -7,8 +7,7 @@ between a sale's two records.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
-from typing import Final
+from typing import Final, NoReturn
 
 import trio
 
@@ -16,7 +15,7 @@ from gateway.fiscal.agent import AgentProgress
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, RecordAccepted, Replaying, Stopped
 from gateway.fiscal.state import Chain
-from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -24,13 +23,39 @@ INTERVAL_S: Final = 10.0
 """Minimum interval between a register's acknowledgements while it has a backlog. Each costs a disk write."""
 
 
+class AcknowledgementWriter:
+    """Stores acknowledgements in batches, off the event loop. Progress is reported after those that precede it."""
+
+    def __init__(self, store: FiscalAckStore, on_progress: Callable[[AgentProgress], None]) -> None:
+        self._store, self._on_progress = store, on_progress
+        self._queue: list[FiscalMark | AgentProgress] = []
+        self._has_items = trio.Event()
+
+    def add(self, item: FiscalMark | AgentProgress) -> None:
+        self._queue.append(item)
+        self._has_items.set()
+
+    async def run(self) -> NoReturn:
+        while True:
+            await self._has_items.wait()
+            batch, self._queue, self._has_items = self._queue, [], trio.Event()
+            if acks := [item for item in batch if isinstance(item, FiscalMark)]:
+                await trio.to_thread.run_sync(self._store.put_all, acks, abandon_on_cancel=True)
+            for item in batch:
+                if isinstance(item, AgentProgress):
+                    self._on_progress(item)
+
+
 class AcknowledgementPublisher:
     """Stores an acknowledgement for each progress notification that calls for one, then forwards the notification."""
 
     def __init__(
-        self, acks: FiscalAckStore, sent: Iterable[ProcessedSale], on_progress: Callable[[AgentProgress], None]
+        self,
+        put: Callable[[FiscalMark], None],
+        sent: Iterable[ProcessedSale],
+        on_progress: Callable[[AgentProgress], None],
     ) -> None:
-        self._acks, self._on_progress = acks, on_progress
+        self._put, self._on_progress = put, on_progress
         self._last_sales: dict[str, ProcessedSale] = {}
         self._records: dict[str, RecordAccepted] = {}
         self._next_publish_at: dict[str, float] = {}
@@ -55,8 +80,7 @@ class AcknowledgementPublisher:
             record = RecordAccepted(chain.phase.last.record_id, chain.phase.last.signature)
         if chain.intention is None and sale is not None and record is not None:
             self._next_publish_at[chain.system] = trio.current_time() + INTERVAL_S
-            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
-                self._acks.put(build_acknowledgement(chain, sale, record, SYSTEM_RUNTIME.unix_ms()))
+            self._put(build_acknowledgement(chain, sale, record, SYSTEM_RUNTIME.unix_ms()))
 
     def _note(self, system: str, sale: ProcessedSale) -> None:
         """Remember the newest sale. A copy or a resubmitted sale has an older receipt number."""

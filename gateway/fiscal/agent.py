@@ -7,23 +7,24 @@ final, the agent checks what the API has recorded.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from gateway.fiscal import phases
 from gateway.fiscal.chain import is_too_old, step
 from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
-from gateway.fiscal.lookup import History, fetch_records
+from gateway.fiscal.lookup import History, fetch_history, fetch_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
-from gateway.fiscal.pending import SalesQueue, SalesSource
+from gateway.fiscal.pending import SalesQueue, SalesSource, Worker
 from gateway.fiscal.polling import await_outcome
 from gateway.fiscal.protocol import RetryRequest
 from gateway.fiscal.records import Declared, NoPriceList
-from gateway.fiscal.resources import ApiError
+from gateway.fiscal.resources import ApiError, ApiResource
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
 from gateway.fiscal.takeover import LedgerIncomplete
+from mesh.core.fiscal_mark import FiscalMark
 
 IDLE_S: Final = 1.0
 """Polling interval for new sales."""
@@ -49,6 +50,8 @@ class AgentContext:
     now_ms: Callable[[], int]
     """Unix time."""
     jitter: Callable[[float, float], float]
+    worker: Worker = field(default_factory=Worker)
+    """Makes all the blocking calls to `ledger`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +83,7 @@ class SystemAgent:
     ) -> None:
         self.register, self.chain = system.register, system.chain
         self._config, self._client, self._context, self._on_progress = config, client, context, on_progress
-        self._queue = SalesQueue(config, system.id, context.ledger, context.sent)
+        self._queue = SalesQueue(config, system.id, context.ledger, context.sent, context.worker)
         self._failures = 0
         self._last_error = ""
         if self.chain.sending is not None:
@@ -99,12 +102,23 @@ class SystemAgent:
             self._context.outbox.flush()
         return pause_s
 
-    def take_over(self, history: History) -> None:
+    async def take_over(self, history: History) -> None:
         """Adopt and persist the progress that the API has recorded. See :meth:`SalesQueue.take_over`."""
-        self.chain, processed = self._queue.take_over(history, self._context.now_ms())
+        self.chain, processed = await self._queue.take_over(history, self._context.now_ms())
         self._context.outbox.save_chain(self.chain, processed)
         last = next((sale for sale in reversed(processed) if not sale.copy), None)
         self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), sale=last))
+
+    async def verify(self, systems: Sequence[ApiResource], acks: Iterable[FiscalMark]) -> float:
+        """Adopt whatever another agent has sent. Return 0 on success, or the seconds to wait before trying again."""
+        try:
+            history = await fetch_history(self._client, self.chain.system, systems, acks)
+            records = [record for record in history.records if record.system == self.chain.system]
+            if self.chain == Chain(self.chain.system) or await self._queue.is_behind(self.chain, records):
+                await self.take_over(history)
+        except (ApiError, LedgerIncomplete) as error:
+            return self._back_off(str(error))
+        return 0.0
 
     @property
     def _stop_reason(self) -> phases.StopReason | None:
@@ -126,7 +140,7 @@ class SystemAgent:
             self._step(phases.ApiReachable())
         before = self.chain
         try:
-            due = self._queue.due(self.chain, self._context.now_ms())
+            due = await self._queue.due(self.chain, self._context.now_ms)
         except (NoPriceList, LedgerIncomplete) as error:
             self._report_error(str(error))
             return IDLE_S
@@ -201,9 +215,9 @@ class SystemAgent:
         """Adopt records that the API has beyond the chain. Return the pause, or None if there are none."""
         try:
             records = await fetch_records(self._client, self.chain.system)
-            if not self._queue.is_behind(self.chain, records):
+            if not await self._queue.is_behind(self.chain, records):
                 return None
-            self.take_over(History(records))
+            await self.take_over(History(records))
         except (ApiError, LedgerIncomplete) as error:
             return self._back_off(str(error))
         return 0.0

@@ -16,15 +16,16 @@ from gateway.fiscal import service
 from gateway.fiscal.agent import AgentProgress
 from gateway.fiscal.cli_setup import directory_option, probe, setup
 from gateway.fiscal.client import REQUEST_TIMEOUT_S
+from gateway.fiscal.exclusion import run_exclusively
 from gateway.fiscal.export import build_export, check_export
 from gateway.fiscal.formats import format_euros, format_timestamp
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from gateway.fiscal.reset import reset_register, unsent_rows
+from gateway.fiscal.runner import AgentEvents, run_agent
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.running import run_interruptible
 from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.system.files import read_file, require_absent, write_new_file
@@ -76,14 +77,19 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, retries_rejecte
     def warn(text: str) -> None:
         output.emit("note", text, text=text)
 
+    def on_active(systems: int) -> None:
+        output.emit("ready", f"READY: sending the sales of {systems} registers", systems=systems)
+
+    def on_standby(reason: str) -> None:
+        output.emit("standby", f"STANDBY: {reason}. All sales are stored and will be sent later", reason=reason)
+
+    events = AgentEvents(partial(_show_progress, output, set()), warn, on_active, on_standby)
+    start = partial(run_agent, takes_over=takes_over, retries_rejected=retries_rejected, timeout_s=patience_s)
+
     async def main() -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
-                start = partial(
-                    service.run_agent, takes_over=takes_over, retries_rejected=retries_rejected, timeout_s=patience_s
-                )
-                systems: int = await nursery.start(start, directory, partial(_show_progress, output, set()), warn)
-                output.emit("ready", f"READY: sending the sales of {systems} registers", systems=systems)
+                nursery.start_soon(start, directory, events)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
@@ -138,7 +144,8 @@ def reset(register: str, directory: Path, unsent: Path | None) -> None:
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
             provisioner = Setup(identity.root.venue_id, echo)
-            result = run_interruptible(partial(reset_register, directory, identity.root, outbox, register, provisioner))
+            work = partial(reset_register, directory, identity.root, outbox, register, provisioner)
+            result = run_exclusively(directory, identity.root, outbox, work)
             zone = service.load_register_config(outbox, result.system, identity.root).zone
         lines = [
             f"{number},{format_timestamp(time_ms, zone)},{format_euros(minor)}"

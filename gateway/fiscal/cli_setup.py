@@ -15,6 +15,7 @@ import trio
 from gateway.fiscal import service
 from gateway.fiscal.client import Answer, parse_api_address
 from gateway.fiscal.company import EXAMPLE, Company, read_company
+from gateway.fiscal.exclusion import run_exclusively
 from gateway.fiscal.outbox import FiscalOutbox, NotSetUp, open_outbox
 from gateway.fiscal.probe import PROBED_SETTINGS, run_probes
 from gateway.fiscal.probe_requests import ProbeSession
@@ -23,7 +24,6 @@ from gateway.fiscal.settings import read_settings
 from gateway.fiscal.setup import SIREN, Setup, key_path, read_key
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
@@ -67,15 +67,17 @@ def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> 
     """
     with exit_on_error():
         parsed = _validate(company, directory, api, key)
-        provisioner = Setup(load_identity(directory).root.venue_id, echo)
+        root = load_identity(directory).root
+        provisioner = Setup(root.venue_id, echo)
         with open_outbox(directory) as outbox:
             address = api or outbox.fact(service.API)
             if address is None:
                 raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
             _require_same_account(outbox, address, parsed.siren)
             _store_configuration(outbox, parsed)
+            work = partial(_set_up, parsed, outbox, provisioner, directory, address, key)
             try:
-                run_interruptible(partial(_set_up, parsed, outbox, provisioner, directory, address, key))
+                run_exclusively(directory, root, outbox, work)
             except ApiError as error:
                 raise ApiError(f"{error}. Completed steps are kept: run this again") from error
     echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
@@ -131,11 +133,11 @@ async def _set_up(
 ) -> None:
     unit_key = key_path(directory)
     if key is not None:
-        account = service.make_client_factory(address, key).client()
+        account = service.make_client_factory(outbox, address, key).client()
         if _is_unauthorised(await account.sign_in()):
             raise ApiError(f"{address} does not accept the key in {key}. Test and live keys are not interchangeable")
         if unit_key.exists() and _is_unauthorised(
-            await service.make_client_factory(address, unit_key).client().sign_in()
+            await service.make_client_factory(outbox, address, unit_key).client().sign_in()
         ):
             unit_key.unlink()  # It was revoked, or belongs to the host of an earlier attempt.
         await provisioner.ensure_unit(account, company, outbox, directory)
@@ -166,7 +168,7 @@ def probe(directory: Path, answers: Path) -> None:
                 raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
             write_new_file(answers, b"")
             location = outbox.fact(f"location of {systems[0].register}") or ""
-            run_interruptible(partial(_probe, outbox, directory, root, location, answers))
+            run_exclusively(directory, root, outbox, partial(_probe, outbox, directory, root, location, answers))
     echo(f"The agent uses these settings from its next start. All requests and responses are in {answers}")
 
 

@@ -18,7 +18,7 @@ import json
 import zipfile
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
@@ -30,7 +30,8 @@ from gateway.fiscal.formats import format_timestamp
 from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import RecordAccepted
 from gateway.fiscal.protocol import classify_response
-from gateway.settlement.database import DATABASE_FILE, open_read_only, select
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.rows import LogRow
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry, verify_signature
@@ -64,14 +65,9 @@ class ExportSummary:
 
 def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int) -> bytes:
     """Return the ZIP archive. Safe to call while the settlement service runs."""
-    with closing(open_read_only(directory / DATABASE_FILE, root.venue_id)) as db:
-        logs = [
-            (number, parse_genesis(genesis, root)) for number, genesis in select(db, "SELECT number, genesis FROM log")
-        ]
-        query = "SELECT data FROM entry WHERE log = ? ORDER BY seq, id"
-        entries = [
-            data for number, genesis in logs if _is_exported(genesis) for (data,) in select(db, query, (number,))
-        ]
+    with locate_ledger(directory, root).read_rows() as rows:
+        logs = [log for log in rows.held(LogRow) if _is_exported(parse_genesis(log.genesis, root))]
+        entries = [data for log in logs for _, data in rows.entries(log.number)]
     columns = ("key", "system", "sent_ms", "tries", "headers", "body", "status", "answer", "trace", "answered_ms")
     requests = [dict(zip(columns, (*row[:5], row[5].decode(), *row[6:]), strict=True)) for row in outbox.requests()]
     buffer = BytesIO()

@@ -7,7 +7,7 @@ next to the ledger with the API key and a lock that excludes a second agent.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
@@ -18,6 +18,7 @@ import apsw
 
 from gateway.fiscal.client import Answer
 from gateway.fiscal.state import Chain, decode_chain, encode_chain
+from gateway.settlement.fiscal_connection import FiscalLease
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory
@@ -50,6 +51,10 @@ INSERT INTO request (key, system, sent_ms, tries, headers, body) VALUES (?, ?, ?
 ON CONFLICT (key) DO UPDATE SET tries = tries + 1, headers = excluded.headers, body = excluded.body
 """
 _SAVE_RESPONSE: Final = "UPDATE request SET status = ?, answer = ?, trace = ?, answered_ms = ? WHERE key = ?"
+_SAVE_SALE: Final = """
+INSERT INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (nonce) DO UPDATE
+SET system = excluded.system, record = excluded.record, rejection = excluded.rejection WHERE rejection != ''
+"""
 Row: TypeAlias = tuple[Any, ...]
 
 
@@ -102,6 +107,13 @@ class FiscalOutbox:
     def __init__(self, db: apsw.Connection) -> None:
         self._db = db
         self._deferred_writes: list[Callable[[], None]] = []
+        self.lease: FiscalLease | None = None
+        """The most recent lease, if the ledger's store has leases. See `exclusion.py`."""
+
+    def check_lease(self) -> None:
+        """Raise `LedgerUnavailable` if a process on another machine may be sending."""
+        if self.lease is not None:
+            self.lease.check()
 
     def fact(self, name: str) -> str | None:
         """Return a configuration value that :meth:`keep_fact` stored, or None."""
@@ -111,6 +123,13 @@ class FiscalOutbox:
     def keep_fact(self, name: str, value: str) -> None:
         with self._transaction():
             self._db.execute("INSERT OR REPLACE INTO fact VALUES (?, ?)", (name, value))
+
+    def read_set(self, name: str) -> set[str]:
+        """Return a configuration value that :meth:`write_set` stored, or an empty set."""
+        return set(json.loads(self.fact(name) or "[]"))
+
+    def write_set(self, name: str, values: Iterable[str]) -> None:
+        self.keep_fact(name, json.dumps(sorted(values)))
 
     def systems(self) -> list[FiscalSystem]:
         """Return all systems, including decommissioned ones."""
@@ -202,7 +221,7 @@ class FiscalOutbox:
 
     def _write_sales(self, sales: Sequence[ProcessedSale]) -> None:
         rows = [(sale.nonce, f"{sale.serial:x}", *astuple(sale)[2:]) for sale in sales]
-        self._db.executemany("INSERT OR IGNORE INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+        self._db.executemany(_SAVE_SALE, rows)
 
     def _select(self, query: str, values: tuple[apsw.SQLiteValue, ...] = ()) -> list[Row]:
         with _storage_errors():

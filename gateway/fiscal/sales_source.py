@@ -1,23 +1,21 @@
 """Incremental reader of sales and price lists from the settlement service's ledger.
 
-The database is opened read-only for a few milliseconds at a time, so the service is never blocked. A cursor per log
+Each call reads a short snapshot, so the service is never blocked. A cursor per log
 skips the entries that have already been processed.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from contextlib import closing, suppress
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
-
-import apsw
 
 from gateway.fiscal.ordering import MoneyLog, ReceiptCopy, decode_document, order_sales
 from gateway.fiscal.outbox import ProcessedSale
-from gateway.settlement.database import DATABASE_FILE, open_read_only, select
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.rows import LedgerRows, LedgerUnavailable, LogRow
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry
@@ -26,10 +24,6 @@ from mesh.entries.catalogue import Catalogue, decode_catalogue
 from mesh.entries.sale import SaleBody, decode_sale
 from mesh.errors import PeerError
 from mesh.views.register.open_product import open_product
-
-_LOGS: Final = "SELECT number, log_id, genesis, entries, changed FROM log WHERE changed > ? ORDER BY changed"
-_ENTRIES: Final = "SELECT seq, data FROM entry WHERE log = ? AND seq > ? ORDER BY seq, id"
-_NEWEST: Final = "SELECT data FROM entry WHERE log = ? ORDER BY seq DESC LIMIT 1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +74,18 @@ class RegisterLogs:
 
 
 class LedgerSalesSource:
-    """Reads sales from a ledger database. Not thread-safe, and methods may block on disk I/O."""
+    """Reads sales from a ledger.
+
+    :meth:`refresh`, :meth:`waiting` and :meth:`sale` block, and one thread may call them at a time. They raise
+    `LedgerUnavailable` if the ledger cannot be read or was replaced; a new source must then take this one's place.
+    """
 
     def __init__(
         self, directory: Path, root: VenueRoot, now_ms: Callable[[], int], processed: Iterable[ProcessedSale] = ()
     ) -> None:
-        self._path, self._root, self._now_ms = directory / DATABASE_FILE, root, now_ms
-        self._changed = 0
+        self._connection, self._root, self._now_ms = locate_ledger(directory, root).connect_fiscal(), root, now_ms
+        self._epoch = b""
+        self._last_change: LogRow | None = None
         self._skipped: defaultdict[bytes, dict[int, int]] = defaultdict(dict)
         """Receipt numbers of `processed` by log id and seq. A log's first reading need not decode these entries."""
         for sale in processed:
@@ -100,24 +99,11 @@ class LedgerSalesSource:
 
     def refresh(self) -> set[str]:
         """Scan for changed logs. Return the names of the registers with new entries."""
-        if not self._path.exists():
-            return set()
-        updated = set[str]()
-        with closing(self._open()) as db:
-            for number, log_id, genesis, entries, changed in select(db, _LOGS, (self._changed,)):
-                self._changed = changed
-                parsed = parse_genesis(genesis, self._root)
-                if parsed.lane is Lane.MONEY and parsed.certificate.roles & SELLING:
-                    register = self.registers.setdefault(parsed.certificate.name, RegisterLogs(parsed.certificate.name))
-                    log = register.logs.setdefault(log_id, _LogCursor(number, parsed))
-                    if log.entries != entries:
-                        log.entries, register.has_new_entries = entries, True
-                        register.newest_ms = decode_entry(select(db, _NEWEST, (number,))[0][0]).time_ms
-                        register.received_ms = self._now_ms()
-                        updated.add(register.name)
-                elif parsed.lane is Lane.CONTROL and Role.MANAGER in parsed.certificate.roles:
-                    self._read_price_lists(db, number)
-        return updated
+        with self._connection.snapshot() as rows:
+            return self._scan(rows)
+
+    def close(self) -> None:
+        self._connection.close()
 
     def has_new_entries(self, register: str) -> bool:
         return register in self.registers and self.registers[register].has_new_entries
@@ -132,18 +118,11 @@ class LedgerSalesSource:
         if name not in self.registers:
             return PendingSales((), frozenset())
         register = self.registers[name]
-        register.has_new_entries = False
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
-        with closing(self._open()) as db:
+        with self._snapshot() as rows:
+            register.has_new_entries = False
             for log_id, log in sorted(register.logs.items(), key=lambda item: _age(item[1])):
-                ((stored,),) = select(db, "SELECT entries FROM log WHERE number = ?", (log.number,))
-                rows = select(db, _ENTRIES, (log.number, log.done_seq))
-                if log.done_seq and stored != 1 + log.done_seq + len(rows):  # A fork has appeared.
-                    log.done_seq = log.done_receipt = 0
-                    rows = select(db, _ENTRIES, (log.number, 0))
-                log.entries = stored
-                _advance_cursor(log, rows, self._skipped.pop(log_id, {}), sent)
-                entries = [decode_entry(data) for seq, data in rows if seq > log.done_seq]
+                entries = _read_unprocessed(rows, log, self._skipped.pop(log_id, {}), sent)
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))
         sales, missing = list[LedgerSale](), set[bytes]()
         # Order each certificate separately, because a re-enrolled device restarts at receipt 1.
@@ -160,9 +139,8 @@ class LedgerSalesSource:
         log = next((candidate for candidate in logs if candidate is not None), None)
         if log is None:
             return None
-        with closing(self._open()) as db:
-            query = "SELECT data FROM entry WHERE log = ? AND seq = ? ORDER BY id"
-            entries = [decode_entry(data) for (data,) in select(db, query, (log.number, sent.seq))]
+        with self._snapshot() as rows:
+            entries = [decode_entry(data) for _, data in rows.entries(log.number, sent.seq, sent.seq)]
         bodies = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
         return next((body for body in bodies if body.nonce == sent.nonce), None)
 
@@ -178,17 +156,56 @@ class LedgerSalesSource:
         later = [prices for at_ms, prices in self._price_lists if at_ms > entry.time_ms]
         return next((prices for prices in (*before, *later) if open_product(prices)), None)
 
-    def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
-        for _, data in select(db, _ENTRIES, (number, self._manager_seqs.get(number, 0))):
+    @contextmanager
+    def _snapshot(self) -> Iterator[LedgerRows]:
+        """Open a snapshot in which the cursors' log numbers and entry counts are valid."""
+        with self._connection.snapshot() as rows:
+            self._scan(rows)
+            assert rows is not None, "a scan fails if the ledger has disappeared"
+            yield rows
+
+    def _scan(self, rows: LedgerRows | None) -> set[str]:
+        last = self._last_change
+        logs = [] if rows is None else rows.logs_changed_from(0 if last is None else last.changed)
+        # A restored ledger may keep its epoch until a gateway notices, but it lacks the last change.
+        if last is not None and (
+            rows is None or rows.epoch != self._epoch or not any(_follows(log, last) for log in logs)
+        ):
+            raise LedgerUnavailable("the ledger was restored or replaced")
+        if rows is None or not logs:
+            return set()
+        updated = {name for log in logs if log != last for name in self._note_change(rows, log)}
+        self._epoch, self._last_change = rows.epoch, logs[-1]
+        return updated
+
+    def _note_change(self, rows: LedgerRows, row: LogRow) -> Iterator[str]:
+        """Update the log's cursor or the price lists. Yield the register's name if it has new entries."""
+        parsed = parse_genesis(row.genesis, self._root)
+        if parsed.lane is Lane.MONEY and parsed.certificate.roles & SELLING:
+            register = self.registers.setdefault(parsed.certificate.name, RegisterLogs(parsed.certificate.name))
+            log = register.logs.setdefault(row.log_id, _LogCursor(row.number, parsed))
+            if log.entries != row.entries:
+                # A forked log has more entries than sequence numbers.
+                _, newest = (rows.entries(row.number, row.entries - 1) or rows.entries(row.number))[-1]
+                register.newest_ms, register.received_ms = decode_entry(newest).time_ms, self._now_ms()
+                log.entries, register.has_new_entries = row.entries, True
+                yield register.name
+        elif parsed.lane is Lane.CONTROL and Role.MANAGER in parsed.certificate.roles:
+            self._read_price_lists(rows, row.number)
+
+    def _read_price_lists(self, rows: LedgerRows, number: int) -> None:
+        price_lists = list(self._price_lists)  # A copy, because another thread may be in `prices`.
+        for _, data in rows.entries(number, self._manager_seqs.get(number, 0) + 1):
             entry = decode_entry(data)
             self._manager_seqs[number] = entry.seq
             if entry.kind == Kind.CATALOGUE:
                 with suppress(PeerError):
-                    self._price_lists.append((entry.time_ms, decode_catalogue(entry.body)))
-        self._price_lists.sort(key=lambda item: item[0])
+                    price_lists.append((entry.time_ms, decode_catalogue(entry.body)))
+        self._price_lists = sorted(price_lists, key=lambda item: item[0])
 
-    def _open(self) -> apsw.Connection:
-        return open_read_only(self._path, self._root.venue_id)
+
+def _follows(log: LogRow, earlier: LogRow) -> bool:
+    return (log.number, log.log_id) == (earlier.number, earlier.log_id) and log.entries >= earlier.entries
 
 
 def _age(log: _LogCursor) -> tuple[int, int, int]:
@@ -197,15 +214,24 @@ def _age(log: _LogCursor) -> tuple[int, int, int]:
     return certificate.receipt_series, log.genesis.time_ms, certificate.serial
 
 
-def _advance_cursor(
-    log: _LogCursor, rows: Sequence[tuple[int, bytes]], skipped: Mapping[int, int], sent: Container[bytes]
-) -> None:
-    """Advance to just before the first unprocessed sale or gap. A forked log is always reread in full."""
-    if len({seq for seq, _ in rows}) < len(rows):
-        return
-    for seq, data in rows:
+def _read_unprocessed(
+    rows: LedgerRows, log: _LogCursor, skipped: Mapping[int, int], sent: Container[bytes]
+) -> list[Entry]:
+    """Advance the cursor to just before the first unprocessed sale, and return the entries after it.
+
+    Stored logs have no gaps. A forked log is always reread in full.
+    """
+    if log.entries == 1 + log.done_seq:
+        return []
+    stored = [data for _, data in rows.entries(log.number, log.done_seq + 1)]
+    if not stored or decode_entry(stored[-1]).seq != log.entries - 1:
+        log.done_seq = log.done_receipt = 0
+        return [decode_entry(data) for _, data in rows.entries(log.number, 1)]
+    first_seq = log.done_seq + 1
+    for seq, data in enumerate(stored, first_seq):
         document = None if seq in skipped else decode_document(decode_entry(data))
-        if seq != log.done_seq + 1 or (document is not None and document.nonce not in sent):
-            return
+        if document is not None and document.nonce not in sent:
+            break
         log.done_receipt = max(log.done_receipt, skipped.get(seq, 0) if document is None else document.number)
         log.done_seq = seq
+    return [decode_entry(data) for data in stored[log.done_seq + 1 - first_seq :]]

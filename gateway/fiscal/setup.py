@@ -176,8 +176,7 @@ class Setup:
         if active is None:
             system = await self._ensure_system(client, register, location, 0, generations)
             if generations:  # Stored first, because a rerun no longer sees this system as unknown.
-                preexisting = json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]")
-                outbox.keep_fact(PREEXISTING_SYSTEMS, json.dumps(sorted({*preexisting, system.id})))
+                outbox.write_set(PREEXISTING_SYSTEMS, outbox.read_set(PREEXISTING_SYSTEMS) | {system.id})
             outbox.keep_system(system)
         elif (remote := generations.get(active.generation)) is None or remote.id != active.id:
             raise ApiError(f"this account has no system {active.id} for {register}: check --api and --key")

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, Replaying, Stopped
-from gateway.fiscal.service import load_sales
+from gateway.fiscal.sales_source import LedgerSalesSource
+from gateway.fiscal.service import open_sales
 from mesh.core.certificate import VenueRoot
 
 _MINUTE_MS = 60_000
@@ -57,7 +59,15 @@ class RegisterFiscalStatus:
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
     """Return the status of every register that has a system or pending sales."""
-    ledger, sent = load_sales(outbox, directory, root)
+    ledger, sent = open_sales(outbox, directory, root)
+    with closing(ledger):
+        ledger.refresh()
+        return _build_statuses(ledger, sent, outbox)
+
+
+def _build_statuses(
+    ledger: LedgerSalesSource, sent: dict[bytes, ProcessedSale], outbox: FiscalOutbox
+) -> list[RegisterFiscalStatus]:
     systems = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
     register_by_log = {log_id: name for name, register in ledger.registers.items() for log_id in register.logs}
     register_by_system = {system.id: system.register for system in outbox.systems()}

@@ -69,6 +69,15 @@ def find_processed(
     return [processed[sale.body.nonce] for sale in pending if sale.body.nonce in processed]
 
 
+def find_resubmitted(sent: Mapping[bytes, ProcessedSale], history: History) -> list[ProcessedSale]:
+    """Return the sales that `sent` lists as rejected, but that another agent has declared since."""
+    return [
+        replace(sale, system=record.system, record=record.record_id, rejection="")
+        for record in history.records
+        if record.completes_sale and not record.rejection and (sale := sent.get(record.nonce)) and sale.rejection
+    ]
+
+
 def sale_keys(sale: LedgerSale, register: str) -> set[str]:
     """Return each value of `RemoteRecord.key` that identifies `sale`."""
     keys = {sale.body.nonce.hex(), f"{sale.entry.log_id.hex()}/{sale.entry.seq}"}

@@ -128,11 +128,12 @@ class _Process:
 
     async def _serve(self, held: ActiveLedger) -> None:
         identity, events, state = self.identity, self.events, self.events.state
+        fiscal_acks = FiscalAckStore(identity.directory, identity.root, self.store)
         service = SettlementService(
             held.ledger,
             identity.certificate,
             identity.signer,
-            marks=FiscalAckStore(identity.directory, identity.root),
+            marks=fiscal_acks,
             on_upload=self._on_upload,
             check_lease=held.check_lease,
         )
@@ -151,6 +152,7 @@ class _Process:
                 events.on_active(self._port)
         finally:
             state.active = None
+            fiscal_acks.close()
 
 
 def _duplicate(listeners: Sequence[trio.SocketListener]) -> list[trio.SocketListener]:

@@ -12,6 +12,7 @@ import trio
 from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.contacts import ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.database import DATABASE_FILE, open_read_only
+from gateway.settlement.fiscal_connection import FileFiscalConnection
 from gateway.settlement.rows import LedgerRows
 from gateway.settlement.schema import create_missing_tables
 from gateway.settlement.sqlite_store import SqliteLedger, SqliteRows
@@ -36,6 +37,10 @@ class FileStore:
     def add_collectors(self, monitor: Monitor) -> None:
         """A file has no metrics of its own."""
 
+    @property
+    def is_migrated(self) -> bool:
+        return (self.directory / MIGRATED_FILE).exists() and not self.path.exists()
+
     def exists(self) -> bool:
         return inspect_ledger_file(self.path) is not LedgerFileState.ABSENT
 
@@ -50,6 +55,9 @@ class FileStore:
         with closing(open_read_only(self.path, self.root.venue_id)) as db:
             create_missing_tables(db, read_only=True)
             yield SqliteRows(db)
+
+    def connect_fiscal(self) -> FileFiscalConnection:
+        return FileFiscalConnection(self)
 
     def contacts(self) -> dict[int, int]:
         return read_contacts(self.directory)

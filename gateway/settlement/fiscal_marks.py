@@ -1,38 +1,27 @@
 """The store through which the fiscal agent passes fiscal acknowledgements to the settlement service.
 
-A fiscal acknowledgement (`mark` in the schema) states which sales of a register the tax authority's API has accepted.
-The store is a separate file, created on first use, because the agent may be another process and older versions must
-still be able to open the ledger. The service signs each acknowledgement when serving it, so the agent needs no key.
+A fiscal acknowledgement states which sales of a register the tax authority's API has accepted. The service signs each
+one when serving it, so the agent needs no key.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
-from urllib.parse import quote
 
-import apsw
-
-from gateway.settlement.database import BUSY_MS, DATABASE_FILE, select
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.store import LedgerStore
+from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Lane
-from mesh.errors import LocalError, PeerError, StorageError
+from mesh.errors import LocalError
 from mesh.limits import ACKS_PER_RESPONSE_MAX
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
-
-FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
-_SCHEMA: Final = """
-CREATE TABLE IF NOT EXISTS life (epoch BLOB NOT NULL);
-CREATE TABLE IF NOT EXISTS mark (register TEXT PRIMARY KEY, changed INTEGER NOT NULL UNIQUE, body BLOB NOT NULL)
-WITHOUT ROWID;
-"""
 
 
 class FiscalAckRegression(LocalError):
@@ -50,122 +39,91 @@ class FiscalAckPage:
 
 
 class FiscalAckStore:
-    """The newest fiscal acknowledgement of each register, in the settlement service's directory.
+    """The newest fiscal acknowledgement of each register, stored with the ledger. Not thread-safe, except `close`.
 
-    The agent calls :meth:`newest` at startup and :meth:`put` after each accepted record. Frequent calls are cheap for
-    the mesh, because gateways relay only the newest acknowledgement. On a replacement machine, wait until a gateway has
-    forwarded everything before calling :meth:`newest`.
-
-    Methods raise `LocalError`, or `StorageError` if the disk fails; nothing is stored in either case.
+    Only the process that has locked the fiscal outbox may write. Frequent writes are cheap for the mesh, because
+    gateways relay only the newest acknowledgement. Methods block, and raise `LocalError`, or `StorageError` if the disk
+    or the database fails.
     """
 
-    def __init__(self, directory: Path, root: VenueRoot) -> None:
-        self._directory, self._root = directory, root
-        self._path = directory / FISCAL_ACKS_FILE
+    def __init__(self, directory: Path, root: VenueRoot, store: LedgerStore | None = None) -> None:
+        """`store` defaults to the one that the directory's settings select now."""
+        self._root, self._connection = root, (store or locate_ledger(directory, root)).connect_fiscal()
+        self._epoch, self._changes = secrets.token_bytes(STORE_EPOCH_BYTES), 0
+        self._served: dict[int, tuple[int, FiscalMark]] = {}
+        """The change number and acknowledgement of each register, in the order of change."""
 
     def put(self, ack: FiscalMark) -> None:
         """Durably store a register's acknowledgement, assigning its `turn` (the revision within one receipt number).
 
         Raises :class:`FiscalAckRegression` if the receipt number decreases, or `PeerError` if a field is out of range.
         """
-        decode_stored_mark(ack.encode())
-        with self._open() as db, _transaction(db):
-            _put(db, ack)
+        stored = self._connection.read_acks()
+        self._write(stored, {ack.register: _revise(stored.get(ack.register), ack)})
+
+    def put_all(self, acks: Iterable[FiscalMark]) -> None:
+        """Like :meth:`put`, in one transaction and without the acknowledgements whose receipt number decreases."""
+        stored = self._connection.read_acks()
+        newest = dict(stored)
+        for ack in acks:
+            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
+                newest[ack.register] = _revise(newest.get(ack.register), ack)
+        self._write(stored, newest)
 
     def newest(self) -> dict[int, FiscalMark]:
         """Merge in the acknowledgements replicated through the mesh, and return the newest by register serial.
 
-        This scans all control logs in the ledger, which takes a few seconds after a long event.
+        This scans all control logs in the ledger, which takes a few seconds after a long event. On a replacement
+        machine, wait until a gateway has forwarded everything.
         """
-        replicated = self._read_from_ledger()
-        if replicated or self._path.exists():
-            with self._open() as db, _transaction(db):
-                stored = _read_all(db)
-                for ack in replicated:
-                    if ack.register not in stored or stored[ack.register].place < ack.place:
-                        _write(db, ack)
-                return _read_all(db)
-        return {}
+        replicated, stored = self._read_from_ledger(), self._connection.read_acks()
+        newer = {ack.register: ack for ack in replicated if ack.place > stored.get(ack.register, ack).place}
+        newest = {ack.register: ack for ack in replicated} | stored | newer
+        self._write(stored, newest)
+        return newest
 
     def page(self, since: int) -> FiscalAckPage:
-        """Return the changes after `since`, which is 0 or the `next_since` of an earlier page in this epoch."""
-        if not self._path.exists():
-            return FiscalAckPage(bytes(STORE_EPOCH_BYTES), (), 0, more=False)
-        with self._open() as db:
-            query = "SELECT changed, body FROM mark WHERE changed > ? ORDER BY changed LIMIT ?"
-            rows = select(db, query, (since, ACKS_PER_RESPONSE_MAX + 1))
-            page = rows[:ACKS_PER_RESPONSE_MAX]
-            ((epoch,),) = select(db, "SELECT epoch FROM life")
-            next_since = page[-1][0] if page else since
-            acks = tuple(decode_stored_mark(body) for _, body in page)
-            return FiscalAckPage(epoch, acks, next_since, len(rows) > len(page))
+        """Return the changes after `since`, which is 0 or the `next_since` of an earlier page in this epoch.
+
+        The epoch and the change numbers exist only in this object, so no restore can rewind them behind a cursor.
+        """
+        for register, ack in self._connection.read_acks().items():
+            if register not in self._served or self._served[register][1] != ack:
+                self._changes += 1
+                self._served.pop(register, None)
+                self._served[register] = self._changes, ack
+        changes = [(changed, ack) for changed, ack in self._served.values() if changed > since]
+        page = changes[:ACKS_PER_RESPONSE_MAX]
+        next_since = page[-1][0] if page else since
+        return FiscalAckPage(self._epoch, tuple(ack for _, ack in page), next_since, len(changes) > len(page))
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _write(self, stored: dict[int, FiscalMark], acks: dict[int, FiscalMark]) -> None:
+        if changed := [ack for register, ack in acks.items() if ack != stored.get(register)]:
+            self._connection.write_acks(changed)
 
     def _read_from_ledger(self) -> list[FiscalMark]:
-        ledger = self._directory / DATABASE_FILE
-        if not ledger.exists():
-            return []
-        with closing(SqliteLedger(ledger, self._root, read_only=True)) as store:
-            view = FiscalAcknowledgementsView(self._root, store.revoked_serials().__contains__)
-            for _, entry in store.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
+        with self._connection.snapshot() as rows:
+            if rows is None:
+                return []
+            ledger = VenueLedger(rows, self._root)
+            view = FiscalAcknowledgementsView(ledger.root, ledger.revoked_serials().__contains__)
+            for _, entry in ledger.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
                 view.fold(entry.body)
         newest = [view.newest(register) for register in sorted(view.registers())]
         return [ack for ack in newest if ack is not None]
 
-    @contextmanager
-    def _open(self) -> Iterator[apsw.Connection]:
-        try:
-            flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
-            with closing(apsw.Connection(f"file:{quote(str(self._path))}?psow=0", flags=flags)) as db:
-                db.set_busy_timeout(BUSY_MS)
-                # EXTRA also syncs the directory. A journal that reappeared after a power cut would undo the commit.
-                db.execute("PRAGMA synchronous=EXTRA")
-                if not select(db, "SELECT count(*) FROM sqlite_schema")[0][0]:
-                    with _transaction(db):
-                        db.execute(_SCHEMA)
-                        if not select(db, "SELECT epoch FROM life"):
-                            db.execute("INSERT INTO life VALUES (?)", (secrets.token_bytes(STORE_EPOCH_BYTES),))
-                yield db
-        except (apsw.Error, PeerError) as error:
-            raise StorageError(
-                f"{self._path} cannot be used ({error}). Registers receive no fiscal acknowledgements until this is "
-                f"fixed: check the disk. If the file is damaged, move it away and restart the agent, which writes "
-                f"the acknowledgements again"
-            ) from error
 
-
-@contextmanager
-def _transaction(db: apsw.Connection) -> Iterator[None]:
-    db.execute("BEGIN IMMEDIATE")
-    try:
-        yield
-    except BaseException:
-        db.execute("ROLLBACK")
-        raise
-    db.execute("COMMIT")
-
-
-def _read_all(db: apsw.Connection) -> dict[int, FiscalMark]:
-    acks = [decode_stored_mark(body) for (body,) in select(db, "SELECT body FROM mark")]
-    return {ack.register: ack for ack in acks}
-
-
-def _put(db: apsw.Connection, ack: FiscalMark) -> None:
-    previous = None
-    for (body,) in select(db, "SELECT body FROM mark WHERE register = ?", (f"{ack.register:x}",)):
-        previous = decode_stored_mark(body)
-    turn = 0
-    if previous is not None:
-        if ack.receipt < previous.receipt:
-            raise FiscalAckRegression(
-                f"the fiscal API has already accepted this register's receipts up to {previous.receipt}, so the "
-                f"acknowledgement cannot go back to {ack.receipt}. Nothing was changed: resume from newest()"
-            )
-        if replace(ack, turn=previous.turn) == previous:
-            return
-        turn = previous.turn + 1 if ack.receipt == previous.receipt else 0
-    _write(db, replace(ack, turn=turn))
-
-
-def _write(db: apsw.Connection, ack: FiscalMark) -> None:
-    query = "INSERT OR REPLACE INTO mark SELECT ?, coalesce(max(changed), 0) + 1, ? FROM mark"
-    db.execute(query, (f"{ack.register:x}", ack.encode()))
+def _revise(previous: FiscalMark | None, ack: FiscalMark) -> FiscalMark:
+    """Return `ack` with the `turn` that makes it the successor of `previous`, or `previous` if nothing has changed."""
+    decode_stored_mark(ack.encode())
+    if previous is None or ack.receipt > previous.receipt:
+        return replace(ack, turn=0)
+    if ack.receipt < previous.receipt:
+        raise FiscalAckRegression(
+            f"the fiscal API has already accepted this register's receipts up to {previous.receipt}, so the "
+            f"acknowledgement cannot go back to {ack.receipt}. Nothing was changed: resume from newest()"
+        )
+    return previous if replace(ack, turn=previous.turn) == previous else replace(ack, turn=previous.turn + 1)

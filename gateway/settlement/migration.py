@@ -17,6 +17,8 @@ from gateway.settlement import database
 from gateway.settlement.audit import audit_ledger
 from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.file_store import MIGRATED_FILE
+from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE, read_acks_file
+from gateway.settlement.postgres.fiscal import write_acks
 from gateway.settlement.postgres.lease import LEASE_S
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.store import PostgresStore
@@ -85,6 +87,12 @@ def _copy(
                 )
             report(f"copying {source} to {store}")
             import_ledger(db, session)
+            try:
+                fiscal_acks = read_acks_file(store.directory / FISCAL_ACKS_FILE)
+            except StorageError:
+                report(f"{FISCAL_ACKS_FILE} is unreadable and was skipped; the fiscal agent writes its contents again")
+            else:
+                write_acks(session, list(fiscal_acks.values()))
             ledger = load_ledger(session, store.root, new_epoch=is_restore, progress=report)
             report(f"every row was read back; replaying {ledger.count_entries():,} entries")
             result = audit_ledger(ledger)

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.file_store import MIGRATED_FILE, FileStore
+from gateway.settlement.file_store import FileStore
 from gateway.settlement.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
@@ -21,12 +21,13 @@ def locate_ledger(directory: Path, root: VenueRoot) -> LedgerStore:
     """Return the directory's store without opening it, or raise `LocalError`."""
     if (store := configured_database(directory, root)) is not None:
         return store
-    if (directory / MIGRATED_FILE).exists() and not (directory / DATABASE_FILE).exists():
+    file_store = FileStore(directory, root)
+    if file_store.is_migrated:
         raise LocalError(
             f"this ledger was moved to PostgreSQL, but the setting 'ledger' is missing. Nothing was changed: put the "
             f"database's address in {directory / SETTINGS_FILE}, or restore a backup as {DATABASE_FILE}"
         )
-    return FileStore(directory, root)
+    return file_store
 
 
 def configured_database(directory: Path, root: VenueRoot) -> PostgresStore | None:

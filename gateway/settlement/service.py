@@ -94,6 +94,7 @@ class SettlementService:
         self._signer = signer
         self._epochs = SuccessionHandler(ledger, certificate)
         self._limiter = trio.CapacityLimiter(1)
+        self._acks_limiter = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
         self._on_upload = on_upload
         self.revoked = ledger.revoked_serials()
@@ -242,7 +243,7 @@ class SettlementService:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         try:
             # Use a separate thread, so that uploads do not wait while the fiscal agent locks its store.
-            page = await trio.to_thread.run_sync(marks.page, since)
+            page = await trio.to_thread.run_sync(marks.page, since, abandon_on_cancel=True, limiter=self._acks_limiter)
         except StorageError as error:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
         signed = tuple(sign_mark(self._signer.sign, ack, self._certificate.der) for ack in page.marks)

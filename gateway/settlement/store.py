@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from gateway.settlement.contacts import ContactLog
+from gateway.settlement.fiscal_connection import FiscalConnection
 from gateway.settlement.rows import LedgerRows
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -49,6 +50,10 @@ class LedgerStore(Protocol):
 
     def read_rows(self) -> AbstractContextManager[LedgerRows]:
         """Open a snapshot without loading its logs, which takes milliseconds."""
+        ...
+
+    def connect_fiscal(self) -> FiscalConnection:
+        """Return a connection for the fiscal agent or its acknowledgements, which opens on first use."""
         ...
 
     def contacts(self) -> dict[int, int]:

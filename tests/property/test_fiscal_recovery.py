@@ -180,7 +180,7 @@ async def test_sales_of_an_earlier_system_are_not_resubmitted(agent, tmp_path):
     records = await fetch_records(agent.client, *agent.api.systems)
     agent.directory = tmp_path / "second"
     agent.starts()
-    agent.system.take_over(History([replace(record, system="earlier") for record in records]))
+    await agent.system.take_over(History([replace(record, system="earlier") for record in records]))
     assert agent.system.waiting == 0 and [sale.system for sale in agent.outbox.sales()] == ["earlier"]
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 import pytest
 
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.fiscal_marks import FISCAL_ACKS_FILE
+from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role

@@ -20,9 +20,9 @@ import trio
 from psycopg.types.json import Jsonb
 
 from gateway.settlement.postgres.connection import LoginRefused, Session, VenueDatabase
-from gateway.settlement.postgres.schema import create_ledger
+from gateway.settlement.postgres.schema import create_ledger, has_ledger
 from gateway.settlement.rows import LedgerUnavailable
-from mesh.errors import LocalError
+from mesh.errors import LocalError, StorageError
 
 LEASE_S: Final = 10.0
 RENEW_S: Final = 1.0
@@ -46,6 +46,11 @@ def read_details(session: Session, name: str) -> dict[str, Any]:
     """Return what the last holder of a lease has published."""
     ((details,),) = session.execute("SELECT details FROM {schema}.lease WHERE name = %s", (name,))
     return dict(details)
+
+
+def _require_ledger(session: Session) -> None:
+    if not has_ledger(session):
+        raise LedgerUnavailable(f"this venue has no ledger in {session.database} yet")
 
 
 class Lease:
@@ -78,11 +83,11 @@ class Lease:
         if not self.is_valid:
             raise LedgerUnavailable(f"the lease was not renewed within {LEASE_S:.0f} s")
 
-    async def acquire(self, on_waiting: Callable[[str], None]) -> None:
+    async def acquire(self, on_waiting: Callable[[str], None], *, creates_ledger: bool = True) -> None:
         """Wait for the lease, through outages of the database. `on_waiting` receives the reason after each attempt."""
         while True:
             try:
-                if (holder := await self.try_acquire()) is None:
+                if (holder := await self.try_acquire(creates_ledger=creates_ledger)) is None:
                     return
                 on_waiting(f"{holder} is active")
             except LedgerUnavailable as error:
@@ -91,15 +96,16 @@ class Lease:
                 on_waiting(str(error))
             await trio.sleep(POLL_S)
 
-    async def try_acquire(self) -> str | None:
-        """Acquire the lease and return None, or return its holder. Creates the venue's ledger if there is none."""
+    async def try_acquire(self, *, creates_ledger: bool = True) -> str | None:
+        """Acquire the lease and return None, or return its holder. `creates_ledger` applies if the venue has none."""
         if self._session.is_broken:
             self._session.close()
             self._session, self._is_prepared = Session(self._database), False
         session = self._session
         try:
             if not self._is_prepared:
-                await session.run(partial(create_ledger, session), 3 * LEASE_S)  # Long enough to try many hosts.
+                prepare = create_ledger if creates_ledger else _require_ledger
+                await session.run(partial(prepare, session), 3 * LEASE_S)  # Long enough to try many hosts.
                 self._is_prepared = self._has_logged_in = True
             began, values = trio.current_time(), (self._holder, self.identity, LEASE_S, self._name, self._holder)
             if acquired := await session.run(partial(session.execute, _ACQUIRE, values), LEASE_S):
@@ -139,7 +145,7 @@ class Lease:
     async def release(self) -> None:
         """Let a standby take over at once if the database answers, and disconnect. Works while cancelled."""
         self._expires = -math.inf
-        with trio.CancelScope(shield=True), suppress(LedgerUnavailable):
+        with trio.CancelScope(shield=True), suppress(StorageError):
             if self._session.is_broken:
                 self._session.close()
                 self._session = Session(self._database)

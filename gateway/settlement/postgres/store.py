@@ -13,6 +13,7 @@ import trio
 from gateway.settlement.contacts import ContactLog, decode_contacts, encode_contacts
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.postgres.connection import VenueDatabase
+from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.metrics import ReplicationCollector
@@ -81,6 +82,9 @@ class PostgresStore:
     def read(self) -> Iterator[VenueLedger]:
         with self.read_rows() as rows:
             yield VenueLedger(rows, self.root)
+
+    def connect_fiscal(self) -> PostgresFiscalConnection:
+        return PostgresFiscalConnection(self.database)
 
     def contacts(self) -> dict[int, int]:
         with self.snapshot() as snapshot:

@@ -17,7 +17,7 @@ from mesh.errors import StorageError, TapmeshError
 
 _NO_TIMEOUTS: Final = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0"
 """Reports and rebuilds are long transactions, whatever limits the server sets by default."""
-_BEGIN_SNAPSHOT: Final = f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_NO_TIMEOUTS}"
+BEGIN_SNAPSHOT: Final = f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_NO_TIMEOUTS}"
 _BEGIN_WRITE: Final = f"""
 BEGIN ISOLATION LEVEL READ COMMITTED; {_NO_TIMEOUTS}; SET LOCAL lock_timeout = '10s';
 SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning
@@ -37,7 +37,7 @@ class Snapshot(Session):
     def __init__(self, database: VenueDatabase) -> None:
         super().__init__(database)
         try:
-            self.execute(_BEGIN_SNAPSHOT)
+            self.execute(BEGIN_SNAPSHOT)
         except BaseException:
             self.close()
             raise

@@ -11,7 +11,8 @@ import pytest
 
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.sender import FiscalAcksPublished
-from gateway.settlement.fiscal_marks import FISCAL_ACKS_FILE, FiscalAckRegression, FiscalAckStore
+from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE
+from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from gateway.settlement.service import SettlementService
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import StatementPage, decode_statement_page
