@@ -33,7 +33,7 @@ _Result = TypeVar("_Result")
 UNVERIFIED_SYSTEMS: Final = "unverified systems"
 _LAST_TURN: Final = "last lease"
 
-_COMMAND_WAIT_S: Final = 12.0
+COMMAND_WAIT_S: Final = 12.0
 """Long enough for the lease of an agent that crashed to expire."""
 
 
@@ -61,7 +61,7 @@ def run_exclusively(
     """Run a command's `work` under the lease, or raise `LocalError` if another process keeps it."""
 
     async def run() -> _Result:
-        deadline = trio.current_time() + _COMMAND_WAIT_S
+        deadline = trio.current_time() + COMMAND_WAIT_S
 
         def on_waiting(reason: str) -> None:
             if trio.current_time() > deadline:

@@ -12,6 +12,7 @@ import pytest
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.rows import LedgerUnavailable
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
@@ -112,3 +113,16 @@ def test_typed_amount_uses_the_effective_price_list_with_an_open_product(ledger)
     ledger.receive(office)
     found = ledger.source.prices(sale.entry, sale.body)
     assert found is not None and found.digest == PRICES.digest
+
+
+def test_replaced_ledger_is_detected_even_if_it_keeps_its_epoch(ledger):
+    path, log = ledger.directory / DATABASE_FILE, LogWriter(ledger.venue.device(BAR, Role.READER))
+    ledger.receive(LogWriter(ledger.venue.device("Bar B", Role.READER)))
+    backup = path.read_bytes()
+    sell(log, 1)
+    ledger.receive(log)
+    path.write_bytes(backup)
+    with pytest.raises(LedgerUnavailable, match="restored or replaced"):
+        ledger.numbers()
+    with pytest.raises(LedgerUnavailable, match="restored or replaced"):
+        ledger.receive(LogWriter(ledger.venue.device("Bar C", Role.READER)), log)
