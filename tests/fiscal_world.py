@@ -18,6 +18,7 @@ from gateway.fiscal.client import ApiKey, ApiThrottle, FiscalClient, RequestFail
 from gateway.fiscal.lookup import History, fetch_records
 from gateway.fiscal.ordering import MoneyLog, order_sales
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale, open_outbox
+from gateway.fiscal.pending import Worker
 from gateway.fiscal.phases import Live
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import Declared
@@ -253,6 +254,13 @@ class Api:
         return [one.metadata["entry"] for one in records if one.type.startswith(record_type) and not one.rejection]
 
 
+class InlineWorker(Worker):
+    """Uses no thread, which would make a simulation on a mock clock slow."""
+
+    async def run(self, call: Any, *arguments: Any) -> Any:
+        return call(*arguments)
+
+
 class Agent:
     """A production `SystemAgent` that is restarted after each crash."""
 
@@ -282,7 +290,8 @@ class Agent:
         self.register.news = True
         sent = {one.nonce: one for one in outbox.sales()}
         throttle = ApiThrottle(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
-        self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, lambda low, high: low)
+        jitter = min  # The lower bound.
+        self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, jitter, InlineWorker())
         tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, throttle)
         self.client = FiscalClient(self.api, tokens, throttle)
         publisher = AcknowledgementPublisher(self.put, sent.values(), self.news.append)
