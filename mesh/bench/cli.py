@@ -14,6 +14,7 @@ from mesh.bench.festival.table import Row, format_table
 from mesh.bench.sync import measure_sync
 from mesh.bench.workload import WorkloadSize
 from mesh.commands.output import echo, exit_on_error
+from mesh.limits import BATCH_ENTRIES_MAX
 from reader.chips.timing import Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
@@ -110,9 +111,23 @@ def tap(  # noqa: PLR0913 - one parameter per option
 
 @bench.command()
 @click.option("--entries", default=50_000, show_default=True, type=click.IntRange(min=1_000), help="Signed entries.")
+@click.option(
+    "--live",
+    "upload_entries",
+    type=click.IntRange(1, BATCH_ENTRIES_MAX),
+    help="Post a festival's receipts from 200 readers as they happen, this many entries per upload  [default: a "
+    "backlog of taps in the largest uploads]",
+)
+@click.option(
+    "--ledger",
+    "address",
+    metavar="postgresql://...",
+    help="Also measure this database, on the same uploads. Uses temporary schemas, and drops them.",
+)
+@click.option("--venues", default=1, type=click.IntRange(1, 100), help="With --ledger: then run this many at once.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def settle(entries: int, *, as_json: bool) -> None:
-    """Measure the settlement ledger's throughput, in one process and without a network.
+def settle(entries: int, upload_entries: int | None, address: str | None, venues: int, *, as_json: bool) -> None:
+    """Measure the settlement ledger's throughput, without gateways.
 
     Reports entries posted per second, with and without signature verification. Compare 50,000 entries with 500,000:
     throughput should barely fall as the ledger grows.
@@ -120,13 +135,15 @@ def settle(entries: int, *, as_json: bool) -> None:
     # Imported lazily: only this command needs the settlement service.
     from mesh.bench.settle import measure_settle  # noqa: PLC0415
 
-    result = measure_settle(entries, _quiet if as_json else echo)
+    if venues > 1 and address is None:
+        raise click.UsageError("--venues needs --ledger")
+    with exit_on_error():
+        report = _quiet if as_json else echo
+        result = measure_settle(entries, report, upload_entries=upload_entries, address=address, venues=venues)
     if as_json:
         click.echo(json.dumps(result))
     else:
-        last, cpu = result["last_batch_entries_per_s"], result["cpu_us_per_entry"]
-        echo(f"{result['entries_per_s']:,} entries/s booked, {last:,} in the last batch; {cpu} us of CPU an entry")
-        echo(f"{result['verified_entries_per_s']:,} entries/s until all signatures are checked too")
+        _show_settle(result)
 
 
 @bench.command()
@@ -174,6 +191,23 @@ def _report_progress(text: str) -> None:
 
 def _quiet(text: str) -> None:
     """Discard progress messages in JSON mode."""
+
+
+def _show_settle(result: dict[str, Any]) -> None:
+    _show_ledger_rates(result)
+    if postgres := result.get("postgresql"):
+        share, disk = postgres["share_of_sqlite"], postgres["disk_bytes_per_entry"]
+        echo(f"On PostgreSQL, {share:.0%} of SQLite's rate and {disk} bytes on disk an entry:")
+        _show_ledger_rates(postgres)
+        echo(", ".join(f"{name} = {value!r}" for name, value in postgres["server"].items()))
+    if venues := result.get("venues"):
+        echo(f"{venues['count']} venues at once: {venues['verified_entries_per_s']:,} entries/s booked and checked")
+
+
+def _show_ledger_rates(rates: dict[str, Any]) -> None:
+    last, cpu = rates["last_batch_entries_per_s"], rates["cpu_us_per_entry"]
+    echo(f"{rates['entries_per_s']:,} entries/s booked, {last:,} in the last batch; {cpu} us of CPU an entry")
+    echo(f"{rates['verified_entries_per_s']:,} entries/s until all signatures are checked too")
 
 
 def _show_tap(result: dict[str, Any]) -> None:

@@ -1,0 +1,66 @@
+"""Times the posting of the same uploads to one or more ledgers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement_api import OfferedBatch
+from mesh.bench.settle_traffic import Traffic
+from mesh.errors import LocalError
+from mesh.limits import VERIFY_ENTRIES_PER_STEP_MAX
+
+
+@dataclass(slots=True)
+class TimedLedger:
+    ledger: VenueLedger
+    posting_s: float = 0.0
+    cpu_s: float = 0.0
+    verifying_s: float = 0.0
+    last_rate: float = 0.0
+
+    def post(self, upload: Sequence[OfferedBatch]) -> None:
+        began, cpu_began = time.perf_counter(), time.process_time()
+        self.ledger.accept(upload)
+        elapsed_s = time.perf_counter() - began
+        self.posting_s += elapsed_s
+        self.cpu_s += time.process_time() - cpu_began
+        self.last_rate = sum(batch.count for batch in upload) / elapsed_s
+
+    def verify(self) -> None:
+        began = time.perf_counter()
+        while work := self.ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX):
+            self.ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+        self.verifying_s += time.perf_counter() - began
+
+    def figures(self, traffic: Traffic) -> dict[str, Any]:
+        """Return the rates, or raise `LocalError` if the ledger does not match the traffic."""
+        totals, entries = self.ledger.totals(), traffic.entries
+        if (totals.entries, totals.verified, totals.cards, totals.balanced) != (entries, entries, traffic.cards, True):
+            raise LocalError(
+                f"the measurement is invalid: the ledger has {totals}, and {entries} entries of {traffic.cards} "
+                f"wristbands were sent"
+            )
+        return {
+            "entries_per_s": round(entries / self.posting_s),
+            "last_batch_entries_per_s": round(self.last_rate),
+            "verified_entries_per_s": round(entries / (self.posting_s + self.verifying_s)),
+            "cpu_us_per_entry": round(1e6 * self.cpu_s / entries, 1),
+        }
+
+
+def time_ledgers(traffic: Traffic, ledgers: Sequence[VenueLedger]) -> list[dict[str, Any]]:
+    """Return each ledger's figures. The ledgers take turns at every upload, so that other load affects all alike."""
+    timed = [TimedLedger(ledger) for ledger in ledgers]
+    for upload in traffic.uploads:
+        for ledger in timed:
+            ledger.post(upload)
+            if traffic.is_live:
+                ledger.verify()
+    for ledger in timed:
+        ledger.verify()
+    return [ledger.figures(traffic) for ledger in timed]
