@@ -13,6 +13,8 @@ from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.shell.service.settings import SETTINGS_FILE
 
+_LEDGER_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = '{schema}' AND tablename NOT IN ('store', 'lease')"
+
 
 class SqliteLedgers:
     def open(self, directory, root):
@@ -37,7 +39,8 @@ class PostgresLedgers(SqliteLedgers):
         with closing(WriterSession(VenueDatabase(self.address, root.venue_id), secrets.token_hex())) as session:
             if not (settings := directory / SETTINGS_FILE).exists():
                 settings.write_text(f'ledger = "{self.address}"\n', encoding="utf-8")
-                session.execute("DROP SCHEMA IF EXISTS {schema} CASCADE")
+                if tables := session.execute(_LEDGER_TABLES):  # Much quicker than creating the schema again.
+                    session.execute("; ".join(f"DELETE FROM {{schema}}.{table}" for (table,) in tables))
             create_ledger(session)
             session.claim()
             yield load_ledger(session, root)

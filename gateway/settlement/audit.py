@@ -13,7 +13,7 @@ from typing import Final
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.report import ledger_report
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.service import check_signatures, find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
@@ -91,8 +91,8 @@ def _replay(original: VenueLedger, rebuilt: VenueLedger) -> list[str]:
             if result.code is not BatchStatus.ACCEPTED:
                 differences.append(f"log {batch.log_id.hex()} is inconsistent: {result.sentence or 'a gap'}")
     rebuilt.heed(original.refused_forks())
-    while work := rebuilt.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX):
-        rebuilt.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+    while work := rebuilt.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX):
+        rebuilt.mark_all_verified(check_signatures(work))
     return differences
 
 

@@ -134,8 +134,8 @@ class SettlementService:
         while True:
             # Reset the event before querying, so that a concurrent upload cannot be missed.
             self._new_entries = trio.Event()
-            work = await self._in_thread(lambda: self._ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX))
-            if work is None:
+            work = await self._in_thread(lambda: self._ledger.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX))
+            if not work:
                 await self._new_entries.wait()
             else:
                 await self._verify(work)
@@ -151,10 +151,10 @@ class SettlementService:
     async def cancel_order(self, order: str) -> OrderRow:
         return await self._in_thread(lambda: self._ledger.give_back(order))
 
-    async def _verify(self, work: UnverifiedEntries) -> None:
+    async def _verify(self, work: Sequence[UnverifiedEntries]) -> None:
         # Use a separate thread, so that uploads do not wait for verification.
-        bad = await trio.to_thread.run_sync(find_bad_signatures, work.first_seq, work.entries, work.log_key)
-        await self._in_thread(lambda: self._ledger.mark_verified(work, bad))
+        checked = await trio.to_thread.run_sync(check_signatures, work)
+        await self._in_thread(lambda: self._ledger.mark_all_verified(checked))
 
     async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
         if not peer.roles & FORWARDING_ROLES:
@@ -319,6 +319,11 @@ def sign_decision(sign: SignStatement, check: CheckRow, certificate: bytes) -> b
         check.card, check.record_hash, decision.verdict, decision.allowed_minor, check.entries, certificate
     )
     return sign_check_response(sign, response)
+
+
+def check_signatures(work: Sequence[UnverifiedEntries]) -> list[tuple[UnverifiedEntries, list[int]]]:
+    """Pair each log's entries with the seqs of their invalid signatures."""
+    return [(part, find_bad_signatures(part.first_seq, part.entries, part.log_key)) for part in work]
 
 
 def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> list[int]:

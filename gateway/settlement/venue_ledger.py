@@ -20,7 +20,7 @@ from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.overview import LedgerOverview
 from gateway.settlement.posted_amounts import WristbandHistory
 from gateway.settlement.rebuild import current_rules_row, has_current_postings, has_current_stock, replay_entries
-from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow
+from gateway.settlement.rows import EntryRange, LedgerRows, OrderRow, RefusedForkRow
 from gateway.settlement.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
 from gateway.settlement.takings import TakingsReport, compute_takings
@@ -102,18 +102,23 @@ class VenueLedger:
 
     def mark_verified(self, work: results.UnverifiedEntries, bad_seqs: Sequence[int]) -> None:
         """Record that `work` was verified. Quarantine the entries at `bad_seqs`, and distrust the log from there."""
-        log = self._logs.by_id[work.log_id]
-        head = self._head(log, work.branch)
+        self.mark_all_verified([(work, bad_seqs)])
+
+    def mark_all_verified(self, checked: Sequence[tuple[results.UnverifiedEntries, Sequence[int]]]) -> None:
+        """Like :meth:`mark_verified` for each pair of arguments, in one transaction."""
         with self._posting_transaction():
-            head.verified_up_to = max(head.verified_up_to, work.first_seq + len(work.entries))
-            for seq in bad_seqs:
-                bad_id = entry_id(work.entries[seq - work.first_seq])
-                self._ingest.quarantine(log, seq, bad_id, BAD_SIGNATURE)
-                self._ingest.distrust(log, seq)
-            self._logs.write_head(log, head)
-            self._logs.mark_changed(log)
-        if head.is_verified:
-            del self._unverified[work.log_id, work.branch]
+            for work, bad_seqs in checked:
+                log = self._logs.by_id[work.log_id]
+                head = self._head(log, work.branch)
+                head.verified_up_to = max(head.verified_up_to, work.first_seq + len(work.entries))
+                for seq in bad_seqs:
+                    bad_id = entry_id(work.entries[seq - work.first_seq])
+                    self._ingest.quarantine(log, seq, bad_id, BAD_SIGNATURE)
+                    self._ingest.distrust(log, seq)
+                self._logs.write_head(log, head)
+                self._logs.mark_changed(log)
+                if head.is_verified:
+                    del self._unverified[work.log_id, work.branch]
 
     def heed(self, proofs: Iterable[bytes]) -> None:
         """Apply the fork proofs from another ledger's :meth:`refused_forks`, ignoring invalid ones."""
@@ -236,6 +241,19 @@ class VenueLedger:
         chain = self._logs.chain(log, head.position, head.verified_up_to, entries_max=entries_max)
         entries = tuple(data for _, data in chain)
         return results.UnverifiedEntries(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
+
+    def next_unverified_logs(self, entries_max: int) -> list[results.UnverifiedEntries]:
+        """Like :meth:`next_unverified`, but continue with further logs until there are `entries_max` entries."""
+        ranges: list[EntryRange] = []
+        for log_id, branch in self._unverified:
+            log = self._logs.by_id[log_id]
+            head = self._head(log, branch)
+            count = min(entries_max, head.position.seq + 1 - head.verified_up_to)
+            ranges.append((log.number, head.verified_up_to, head.verified_up_to + count - 1))
+            if not (entries_max := entries_max - count):
+                break
+        self._rows.prefetch_entries(ranges)
+        return [work for _, first, last in ranges if (work := self.next_unverified(last - first + 1))]
 
     def totals(self, *, scan: bool = True) -> results.LedgerTotals:
         """Without `scan`, trust the logs' own counts of entries instead of reading most of the file."""

@@ -13,9 +13,10 @@ from typing import Any
 
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
 from mesh.bench.machine import describe_machine
 from mesh.bench.settle_timing import time_ledgers
-from mesh.bench.settle_traffic import backlog_traffic, live_traffic
+from mesh.bench.settle_traffic import Traffic, backlog_traffic, live_traffic
 from mesh.errors import LocalError
 
 
@@ -32,12 +33,7 @@ def measure_settle(
     `upload_entries` selects live traffic. With the `address` of a PostgreSQL database, both stores are measured, and
     then several `venues` at once on PostgreSQL.
     """
-    if address is not None:
-        try:
-            from mesh.bench import settle_postgres  # noqa: PLC0415  (optional dependency)
-        except ImportError as error:
-            raise LocalError(f"--ledger needs a library ({error}): pip install 'tapmesh[postgres]'") from error
-        server = settle_postgres.describe_server(address)  # Fail before the entries are signed.
+    measure = _measure_sqlite if address is None else _connect(address, venues)
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as name:
         scratch = Path(name)
         if upload_entries is None:
@@ -46,13 +42,18 @@ def measure_settle(
             traffic = live_traffic(scratch, entries, upload_entries, report)
         report(f"posting {len(traffic.uploads):,} uploads, and verifying their signatures")
         with closing(SqliteLedger(scratch / DATABASE_FILE, traffic.root)) as sqlite:
-            if address is None:
-                (result,) = time_ledgers(traffic, [sqlite])
-            else:
-                result, postgres = settle_postgres.compare_stores(traffic, sqlite, address)
-                result["postgresql"] = postgres | {"server": server}
-    if address is not None and venues > 1:
-        report(f"posting them to {venues} venues at once")
-        result["venues"] = settle_postgres.measure_venues(traffic, address, venues)
+            result = measure(traffic, sqlite)
     sizes = {"entries": traffic.entries, "logs": traffic.logs, "cards": traffic.cards, "uploads": len(traffic.uploads)}
     return result | sizes | {"machine": describe_machine()}
+
+
+def _measure_sqlite(traffic: Traffic, sqlite: VenueLedger) -> dict[str, Any]:
+    return time_ledgers(traffic, [sqlite])[0]
+
+
+def _connect(address: str, venues: int) -> Callable[[Traffic, VenueLedger], dict[str, Any]]:
+    try:
+        from mesh.bench.settle_postgres import StoreComparison  # noqa: PLC0415  (optional dependency)
+    except ImportError as error:
+        raise LocalError(f"--ledger needs a library ({error}): pip install 'tapmesh[postgres]'") from error
+    return StoreComparison(address, venues).measure

@@ -32,24 +32,29 @@ WHERE relnamespace = '{schema}'::regnamespace AND relkind = 'r'
 """
 
 
-def describe_server(address: str) -> dict[str, str]:
-    """Return the server's settings that affect the result most."""
-    with closing(Session(VenueDatabase(address, b""))) as session:
-        return dict(session.execute(_SETTINGS))
+class StoreComparison:
+    def __init__(self, address: str, venues: int) -> None:
+        """Connect at once, so that a wrong address fails before any entries are generated."""
+        self._address, self._venues = address, venues
+        with closing(Session(VenueDatabase(address, b""))) as session:
+            self._settings: dict[str, str] = dict(session.execute(_SETTINGS))
+
+    def measure(self, traffic: Traffic, sqlite: VenueLedger) -> dict[str, Any]:
+        """Return the figures of `sqlite`, with those of PostgreSQL for the same uploads."""
+        with _temporary_schema(self._address) as database, _open_ledger(database, traffic.root) as (session, ledger):
+            result, remote = time_ledgers(traffic, [sqlite, ledger])
+            ((disk_bytes,),) = session.execute(_DISK_BYTES)
+        result["postgresql"] = remote | {
+            "share_of_sqlite": round(remote["entries_per_s"] / result["entries_per_s"], 2),
+            "disk_bytes_per_entry": round(disk_bytes / traffic.entries),
+            "server": self._settings,
+        }
+        if self._venues > 1:
+            result["venues"] = _measure_venues(traffic, self._address, self._venues)
+        return result
 
 
-def compare_stores(traffic: Traffic, sqlite: VenueLedger, address: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the figures of `sqlite`, and those of a PostgreSQL ledger that receives the same uploads."""
-    with _temporary_schema(address) as database, _open_ledger(database, traffic.root) as (session, ledger):
-        local, remote = time_ledgers(traffic, [sqlite, ledger])
-        ((disk_bytes,),) = session.execute(_DISK_BYTES)
-    return local, remote | {
-        "share_of_sqlite": round(remote["entries_per_s"] / local["entries_per_s"], 2),
-        "disk_bytes_per_entry": round(disk_bytes / traffic.entries),
-    }
-
-
-def measure_venues(traffic: Traffic, address: str, venues: int) -> dict[str, Any]:
+def _measure_venues(traffic: Traffic, address: str, venues: int) -> dict[str, Any]:
     """Post and verify the traffic in a process per venue, all at once. Return the rate of all together."""
     context = multiprocessing.get_context("spawn")
     with ExitStack() as stack:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.service import check_signatures
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.bench.settle_traffic import Traffic
@@ -33,8 +33,8 @@ class TimedLedger:
 
     def verify(self) -> None:
         began = time.perf_counter()
-        while work := self.ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX):
-            self.ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+        while work := self.ledger.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX):
+            self.ledger.mark_all_verified(check_signatures(work))
         self.verifying_s += time.perf_counter() - began
 
     def figures(self, traffic: Traffic) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.settlement.report import ledger_report
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.service import check_signatures, find_bad_signatures
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, encode_batch, parse_genesis, validate_batch
@@ -219,8 +219,8 @@ def build_ledger_report(ledgers, arrived):
             # Retry batches that arrived before their predecessors.
             if all(outcome.code is not BatchStatus.NEED for outcome in ledger.accept(offered)):
                 break
-        while arrived.forged and (work := ledger.next_unverified(1000)):
-            ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+        while arrived.forged and (work := ledger.next_unverified_logs(7)):
+            ledger.mark_all_verified(check_signatures(work))
         return ledger_report(ledger)
 
 
