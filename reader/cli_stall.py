@@ -80,7 +80,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
     help="Port of the register's web page.",
 )
 @click.option("--browser/--no-browser", default=True, help="Open the page in this machine's browser [default: yes].")
-@metrics_option
+@metrics_option()
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 @click.pass_context
 def open_command(

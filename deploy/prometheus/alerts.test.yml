@@ -59,6 +59,20 @@ tests:
           - {labels: '{alertname="TapmeshFiscalRejections", instance="agent"}', value: 1}
           - {labels: '{alertname="TapmeshFiscalDeadline", instance="bar"}', value: 1}
 
+  - name: a fiscal standby is fine while another agent is active
+    interval: 1m
+    input_series:
+      - {series: 'tapmesh_info{job="tapmesh", instance="a", venue_id="v"}', values: 1x20}
+      - {series: 'tapmesh_info{job="tapmesh", instance="b", venue_id="v"}', values: 1x20}
+      - {series: 'tapmesh_fiscal_active{job="tapmesh", instance="a"}', values: 1x10 0x10}
+      - {series: 'tapmesh_fiscal_active{job="tapmesh", instance="b"}', values: 0x20}
+      - {series: 'tapmesh_ready{job="tapmesh", instance="b"}', values: 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m}
+      - expr: *firing
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="TapmeshNoActiveFiscalAgent", venue_id="v"}', value: 1}]
+
   - name: a new double spend fires once per venue for half an hour; old ones and restarts do not
     interval: 1m
     input_series:

@@ -9,8 +9,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
       - alert: TapmeshNotReady
-        # A settlement standby is never ready, and has its own alerts.
-        expr: tapmesh_ready == 0 unless on (job, instance) tapmesh_settlement_active == 0
+        # A standby is never ready, and has its own alerts.
+        expr: |
+          tapmesh_ready == 0
+            unless on (job, instance) tapmesh_settlement_active == 0
+            unless on (job, instance) tapmesh_fiscal_active == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -130,6 +133,14 @@ groups:
 
   - name: tapmesh-fiscal
     rules:
+      - alert: TapmeshNoActiveFiscalAgent
+        expr: |
+          group by (venue_id) (tapmesh_info and on (job, instance) tapmesh_fiscal_active == 0)
+            unless group by (venue_id) (tapmesh_info and on (job, instance) tapmesh_fiscal_active == 1)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No fiscal agent is active for venue {{ $labels.venue_id }}"
       - alert: TapmeshFiscalBacklog
         expr: tapmesh_fiscal_waiting_age_seconds > 1800
         for: 5m
@@ -137,7 +148,7 @@ groups:
         annotations:
           summary: "Sales of {{ $labels.register }} are waiting for the fiscal API"
       - alert: TapmeshFiscalRejections
-        expr: tapmesh_fiscal_rejected_sales > 0
+        expr: tapmesh_fiscal_rejected_sales > min_over_time(tapmesh_fiscal_rejected_sales[6h])
         labels: {severity: warning}
         annotations:
           summary: "The fiscal API rejected {{ $value }} sales of {{ $labels.register }}"

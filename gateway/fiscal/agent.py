@@ -85,7 +85,8 @@ class SystemAgent:
         self._config, self._client, self._context, self._on_progress = config, client, context, on_progress
         self._queue = SalesQueue(config, system.id, context.ledger, context.sent, context.worker)
         self._failures = 0
-        self._last_error = ""
+        self.last_error = ""
+        """Why submission is blocked; empty while it works."""
         if self.chain.sending is not None:
             self._step(phases.ResponseLost())
         if self._stop_reason is phases.StopReason.TOO_OLD:
@@ -187,7 +188,7 @@ class SystemAgent:
         self._context.outbox.queue_response(before, self.chain, response, now_ms, sale)
         if not self._queue or before.rejection is not None:
             self._context.outbox.flush()  # Persist before reporting an empty queue or a rejection.
-        self._failures, self._last_error = 0, ""
+        self._failures, self.last_error = 0, ""
         self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), accepted, sale))
 
     async def _on_rejected(self, rejected: phases.RecordRejected, response: Answer, due: phases.Due) -> float:
@@ -245,8 +246,8 @@ class SystemAgent:
 
     def _report_error(self, error: str) -> None:
         """Report `error` unless it repeats the previous one. An empty string clears the error."""
-        if error != self._last_error:
-            self._last_error = error
+        if error != self.last_error:
+            self.last_error = error
             self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), error=error))
 
     def _step(self, event: phases.Event) -> None:

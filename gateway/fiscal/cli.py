@@ -28,6 +28,9 @@ from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
+from mesh.shell.monitoring.port import open_monitor
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.program import metrics_option
 from mesh.shell.system.files import read_file, require_absent, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -68,8 +71,17 @@ fiscal.add_command(probe)
     show_default=True,
     help="Response timeout in seconds, after which the request is retried.",
 )
+@metrics_option("fiscal_metrics")  # The setting `metrics` belongs to the settlement service in the same directory.
 @_JSON
-def run(directory: Path, patience_s: float, *, takes_over: bool, retries_rejected: bool, as_json: bool) -> None:
+def run(
+    directory: Path,
+    patience_s: float,
+    fiscal_metrics: Endpoint | None,
+    *,
+    takes_over: bool,
+    retries_rejected: bool,
+    as_json: bool,
+) -> None:
     """Submit sales until stopped (Ctrl-C). Sales delayed by an outage are sent when it ends."""
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
@@ -88,8 +100,11 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, retries_rejecte
 
     async def main() -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(start, directory, events)
+            async with (
+                open_monitor(fiscal_metrics, "fiscal", directory, output) as monitor,
+                trio.open_nursery() as nursery,
+            ):
+                nursery.start_soon(partial(start, monitor=monitor), directory, events)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 

@@ -17,6 +17,7 @@ from gateway.fiscal.acknowledgements import AcknowledgementPublisher, Acknowledg
 from gateway.fiscal.agent import IDLE_S, RETRY_S_MAX, AgentContext, AgentProgress, SystemAgent
 from gateway.fiscal.exclusion import UNVERIFIED_SYSTEMS, adopt_resets, exclude_other_machines
 from gateway.fiscal.lookup import fetch_history
+from gateway.fiscal.metrics import FiscalMetrics
 from gateway.fiscal.outbox import FiscalOutbox, open_outbox
 from gateway.fiscal.resources import ApiError, ApiResource, list_resources
 from gateway.fiscal.sales_source import LedgerSalesSource
@@ -29,6 +30,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -63,26 +65,25 @@ async def run_agent(
     takes_over: bool = False,
     retries_rejected: bool = False,
     timeout_s: float = api.REQUEST_TIMEOUT_S,
+    monitor: Monitor | None = None,
 ) -> NoReturn:
     """Submit sales until cancelled. After losing the ledger or the lease, start again from the outbox."""
-    root, last_reason = load_identity(directory).root, ""
+    root, metrics = load_identity(directory).root, FiscalMetrics(monitor or Monitor())
 
     def stand_by(reason: str) -> None:
-        nonlocal last_reason
-        if reason != last_reason:
-            last_reason = reason
+        if reason != metrics.standby_reason:
+            metrics.standby_reason = reason
             events.on_standby(reason)
 
     def on_active(systems: int) -> None:
-        nonlocal last_reason
-        last_reason = ""
+        metrics.standby_reason = ""
         events.on_active(systems)
 
     with open_outbox(directory) as outbox:
-        clients = load_client_factory(outbox, directory, timeout_s)
+        clients = load_client_factory(outbox, directory, timeout_s, metrics.on_response)
         if retries_rejected:
             outbox.forget_rejected()
-        send = partial(_send_sales, directory, root, outbox, clients, replace(events, on_active=on_active))
+        send = partial(_send_sales, directory, root, outbox, clients, replace(events, on_active=on_active), metrics)
         connection = locate_ledger(directory, root).connect_fiscal()
         while True:
             try:
@@ -102,6 +103,7 @@ async def _send_sales(
     outbox: FiscalOutbox,
     clients: ClientFactory,
     events: AgentEvents,
+    metrics: FiscalMetrics,
     *,
     takes_over: bool,
 ) -> None:
@@ -142,13 +144,14 @@ async def _send_sales(
                 pause_s = await agent.run_once()
                 await trio.sleep(pause_s)
 
-        events.on_active(len(agents))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(writer.run)
-            for agent in agents:
-                nursery.start_soon(run_forever, agent)
-            nursery.start_soon(_declare_version, clients.client(), outbox, events.warn)
-            await _poll(ledger, context, {agent.register for agent in agents}, events.warn)
+        with metrics.active(ledger, context, agents, outbox.systems()):
+            events.on_active(len(agents))
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(writer.run)
+                for agent in agents:
+                    nursery.start_soon(run_forever, agent)
+                nursery.start_soon(_declare_version, clients.client(), outbox, events.warn)
+                await _poll(ledger, context, {agent.register for agent in agents}, events.warn)
 
 
 async def _poll(ledger: LedgerSalesSource, context: AgentContext, known: set[str], warn: Callable[[str], None]) -> None:

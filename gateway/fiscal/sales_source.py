@@ -113,14 +113,17 @@ class LedgerSalesSource:
         logs = self.registers.get(register)
         return 0 if logs is None else logs.newest_ms + max(0, self._now_ms() - logs.received_ms)
 
-    def waiting(self, name: str, sent: Mapping[bytes, ProcessedSale]) -> PendingSales:
-        """Return the register's sales whose nonces are not in `sent`, up to the first possible gap."""
+    def waiting(self, name: str, sent: Mapping[bytes, ProcessedSale], *, peek: bool = False) -> PendingSales:
+        """Return the register's sales whose nonces are not in `sent`, up to the first possible gap.
+
+        With `peek`, its entries still count as new for :meth:`has_new_entries`.
+        """
         if name not in self.registers:
             return PendingSales((), frozenset())
         register = self.registers[name]
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
         with self._snapshot() as rows:
-            register.has_new_entries = False
+            register.has_new_entries &= peek
             for log_id, log in sorted(register.logs.items(), key=lambda item: _age(item[1])):
                 entries = _read_unprocessed(rows, log, self._skipped.pop(log_id, {}), sent)
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from gateway.fiscal import client as api
@@ -27,17 +27,22 @@ SETTINGS: Final = "settings"
 ZONE: Final = "time zone"
 ABANDONED_LOGS: Final = "logs given up"
 
+OnResponse: TypeAlias = Callable[[Response | api.RequestFailure], None]
+
 
 @dataclass(frozen=True, slots=True)
 class _LeasedTransport:
-    """Checks the lease immediately before each request."""
+    """Checks the lease immediately before each request, and reports its outcome."""
 
     transport: api.ApiTransport
     check_lease: Callable[[], None]
+    on_response: OnResponse
 
     async def send(self, request: Request) -> Response | api.RequestFailure:
         self.check_lease()
-        return await self.transport.send(request)
+        response = await self.transport.send(request)
+        self.on_response(response)
+        return response
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,25 +58,33 @@ class ClientFactory:
 
 
 def make_client_factory(
-    outbox: FiscalOutbox, address: str, key: Path, timeout_s: float = api.REQUEST_TIMEOUT_S
+    outbox: FiscalOutbox,
+    address: str,
+    key: Path,
+    timeout_s: float = api.REQUEST_TIMEOUT_S,
+    on_response: OnResponse = lambda response: None,
 ) -> ClientFactory:
     """Read the API key from the file `key`. No connection is opened yet."""
 
     def new_transport() -> api.ApiTransport:
-        return _LeasedTransport(api.HttpsTransport(api.parse_api_address(address), timeout_s), outbox.check_lease)
+        transport = api.HttpsTransport(api.parse_api_address(address), timeout_s)
+        return _LeasedTransport(transport, outbox.check_lease, on_response)
 
     throttle = api.ApiThrottle(SYSTEM_RUNTIME.jitter, SYSTEM_RUNTIME.unix_ms)
     return ClientFactory(new_transport, api.TokenCache(read_key(key), new_transport(), throttle), throttle)
 
 
 def load_client_factory(
-    outbox: FiscalOutbox, directory: Path, timeout_s: float = api.REQUEST_TIMEOUT_S
+    outbox: FiscalOutbox,
+    directory: Path,
+    timeout_s: float = api.REQUEST_TIMEOUT_S,
+    on_response: OnResponse = lambda response: None,
 ) -> ClientFactory:
     """Return a factory for the configured API, or raise :class:`NotSetUp`."""
     address = outbox.fact(API)
     if address is None:
         raise NotSetUp(f"no fiscal API was set up in {directory} yet: run 'tapmesh fiscal setup' first")
-    return make_client_factory(outbox, address, key_path(directory), timeout_s)
+    return make_client_factory(outbox, address, key_path(directory), timeout_s, on_response)
 
 
 def open_sales(

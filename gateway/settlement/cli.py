@@ -80,7 +80,7 @@ def settlement() -> None:
     help="Make gateways reconcile the entire ledger. Use after restoring from a disk copy; not needed for files "
     "created by 'settlement backup'.",
 )
-@metrics_option
+@metrics_option()
 @_JSON
 def run(
     directory: Path,

@@ -38,7 +38,11 @@ def with_settings(command: click.Command) -> click.Command:
             case str(name) if (
                 name in settings.BY_PARAMETER and command.name == _SERVICE_COMMAND and directory is not None
             ):
-                option.envvar = settings.BY_PARAMETER[name].variable
+                variable, fallback = settings.BY_PARAMETER[name].variable, option.envvar
+                if isinstance(fallback, str) and fallback != variable:
+                    option.envvar = (variable, fallback)
+                elif fallback is None:
+                    option.envvar = variable
                 option.show_envvar = True
     if directory is not None and command.name == _SERVICE_COMMAND:
         directory.is_eager = True
@@ -83,7 +87,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
         return
     for spec, value, source in rows:
         text = "-" if value is None else json.dumps(value)
-        echo(f"{spec.key:<10} {text:<28} {source:<32} {spec.description}")
+        echo(f"{spec.key:<14} {text:<28} {source:<32} {spec.description}")
     echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
 
 

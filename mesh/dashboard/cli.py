@@ -43,7 +43,7 @@ NICENESS: Final = 10
     show_default=True,
     help="Address to serve on. Any other than loopback uses HTTPS with a self-signed certificate.",
 )
-@metrics_option
+@metrics_option()
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines; the address includes the token.")
 def dashboard(
     place: Path | None, directory: Path | None, address: Endpoint, metrics: Endpoint | None, *, as_json: bool

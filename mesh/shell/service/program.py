@@ -126,12 +126,10 @@ class EndpointType(click.ParamType[Endpoint]):
         return Endpoint(host, int(port))
 
 
-metrics_option: Final = click.option(
-    "--metrics",
-    type=EndpointType(),
-    envvar="TAPMESH_METRICS",
-    help="Serve /healthz, /readyz and Prometheus /metrics at this address, over plain HTTP [default: off].",
-)
+def metrics_option(parameter: str = "metrics") -> Callable[[Callable[..., object]], Callable[..., object]]:
+    """Return the decorator for `--metrics`. The name of its parameter selects the key in the settings files."""
+    help_text = "Serve /healthz, /readyz and Prometheus /metrics at this address, over plain HTTP [default: off]."
+    return click.option("--metrics", parameter, type=EndpointType(), envvar="TAPMESH_METRICS", help=help_text)
 
 
 def device_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -165,7 +163,7 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             default=True,
             help="Log periodic signs of life, so that 'tapmesh night' can tell idle from dead [default: yes].",
         ),
-        metrics_option,
+        metrics_option(),
         click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),
         click.option("--until-eof", is_flag=True, help="Exit when standard input closes; for use as a subprocess."),
     )

@@ -89,6 +89,7 @@ SETTING_SPECS: Final = (
     SettingSpec("phones", "phones", SettingType.ADDRESS, "address on which to serve the page for staff phones"),
     SettingSpec("shop", "shop_port", SettingType.TEXT, "port of the settlement service's API for the online shop"),
     SettingSpec("ledger", "ledger", SettingType.TEXT, "PostgreSQL address of the settlement service's ledger"),
+    SettingSpec("fiscal_metrics", "fiscal_metrics", SettingType.ADDRESS, "the fiscal agent's address for metrics"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )
