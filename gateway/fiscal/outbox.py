@@ -1,7 +1,7 @@
 """The fiscal agent's SQLite database: configuration, chain states, requests with responses, and processed sales.
 
 Submission state can be rebuilt from the signed logs and the API (see `takeover.py`). The database shares a directory
-next to the ledger with the API key and a lock that excludes a second agent.
+next to the ledger with the API key and a lock that excludes a second agent on this machine.
 """
 
 from __future__ import annotations
