@@ -22,6 +22,10 @@ settings.register_profile("quick", settings.get_profile("default"), max_examples
 settings.register_profile("soak", deadline=None, max_examples=2_000, print_blob=True)
 settings.load_profile("default")
 
+# Tests use loopback only, whatever proxy the machine has.
+for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+    del os.environ[name]
+
 
 def pytest_sessionstart() -> None:
     """Collect garbage less often while the test modules are imported."""

@@ -16,7 +16,7 @@ from gateway.upstreams.addresses import (
     parse_upstreams,
 )
 from gateway.upstreams.postgres import PostgresAddress
-from gateway.upstreams.proxy import find_variable, is_direct, select_proxy
+from gateway.upstreams.proxy import find_variable, is_excluded, is_local, select_proxy
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
@@ -63,13 +63,21 @@ def _check_credentials(addresses: list[AnyAddress], directory: Path) -> None:
 
 
 def _describe_route(address: AnyAddress) -> str:
-    proxy = None if isinstance(address, PostgresAddress) else select_proxy(address.host, address.port)
-    return f"{address} through {proxy}" if proxy else str(address)
+    if isinstance(address, PostgresAddress) or (isinstance(address, WebAddress) and not address.is_tls):
+        return str(address)
+    proxy = select_proxy(address.host, address.port)
+    if proxy is None:
+        return str(address)
+    return f"{address} through {proxy}{', or else directly' if is_local(address.host) else ''}"
 
 
 def _is_http_proxy_ignored(addresses: list[AnyAddress]) -> bool:
     return bool(find_variable("http_proxy")) and any(
-        not (is_direct(address.host, address.port) or select_proxy(address.host, address.port))
+        not (
+            is_local(address.host)
+            or is_excluded(address.host, address.port)
+            or select_proxy(address.host, address.port)
+        )
         for address in addresses
         if not isinstance(address, PostgresAddress)
     )

@@ -12,6 +12,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import httpcore2
@@ -26,7 +27,7 @@ from gateway.upstreams.http_errors import (
     describe_cause,
     root_cause,
 )
-from gateway.upstreams.proxy import BadProxy, Proxy, select_proxy
+from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
@@ -64,9 +65,33 @@ class HttpClient:
         self._transport: httpx2.AsyncHTTPTransport | None = None
         self._stream: httpcore2.AsyncNetworkStream | None = None
         """The latest connection, which may be closed."""
+        self._has_reached_server = False
 
     async def send(self, request: Request, *, timeout_s: float = math.inf) -> Response:
-        """Return the complete response, or raise :class:`RequestFailed`. `timeout_s` limits the total duration."""
+        """Return the complete response, or raise :class:`RequestFailed`. `timeout_s` limits each attempt.
+
+        A local server is tried directly if the proxy has never reached it. The first route that works is kept.
+        """
+        try:
+            return await self._attempt(request, timeout_s)
+        except RequestFailed as proxied:
+            if self._proxy is None or self._has_reached_server or not is_local(self._server.host):
+                raise
+            proxy_reason = proxied.reason
+        await self.close()
+        self._transport = self._create_transport(None)
+        try:
+            return await self._attempt(request, timeout_s)
+        except RequestFailed as direct:
+            if self._has_reached_server:
+                raise
+            raise replace(direct, reason=f"{direct.reason} when connecting directly, and {proxy_reason}") from None
+        finally:
+            if not self._has_reached_server:
+                await self.close()
+                self._transport = None
+
+    async def _attempt(self, request: Request, timeout_s: float) -> Response:
         exchange = _Exchange(request.body, self._stream, self._server, self._check_server, self._reconnects)
         try:
             with trio.fail_after(timeout_s), exchange.scope:
@@ -78,6 +103,7 @@ class HttpClient:
             raise self._describe_failure(error, exchange) from None
         finally:
             self._stream = exchange.stream
+            self._has_reached_server |= exchange.is_sent
 
     async def close(self) -> None:
         """Close the connection. A later request opens a new one."""
@@ -86,7 +112,9 @@ class HttpClient:
                 await self._transport.aclose()
 
     async def _send(self, request: Request, exchange: _Exchange) -> Response:
-        self._transport = self._transport or self._create_transport()
+        if self._transport is None:
+            proxy = select_proxy(self._server.host, self._server.port) if self._tls else None
+            self._transport = self._create_transport(proxy)
         url = httpx2.URL(f"{'https' if self._tls else 'http'}://{self._server}")
         headers = {
             "host": url.netloc.decode("ascii"),
@@ -102,9 +130,8 @@ class HttpClient:
         received = dict(response.headers.items())
         return Response(response.status_code, received.get("content-type", ""), body, headers=received)
 
-    def _create_transport(self) -> httpx2.AsyncHTTPTransport:
-        self._proxy = select_proxy(self._server.host, self._server.port) if self._tls else None
-        proxy = None
+    def _create_transport(self, through: Proxy | None) -> httpx2.AsyncHTTPTransport:
+        self._proxy, proxy = through, None
         if self._proxy is not None:
             proxy_tls = ssl.create_default_context() if self._proxy.url.startswith("https:") else None
             proxy = httpx2.Proxy(self._proxy.url, auth=self._proxy.credentials, ssl_context=proxy_tls)

@@ -1,8 +1,6 @@
 """Selects the HTTP proxy for an upstream from the standard environment variables.
 
-Addresses on this machine or on a private network are always reached directly: a machine-wide proxy is the way to the
-internet, and could not reach a settlement service on the venue's LAN. `HTTP_PROXY` therefore never applies, because
-plain HTTP is allowed on loopback only.
+`HTTP_PROXY` never applies, because plain HTTP is allowed on loopback only.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from mesh.redaction import redact_address
 from mesh.shell.net.network import Endpoint
 
 DEFAULT_PORTS: Final = {"https": 443, "http": 80}
-_ALWAYS_DIRECT: Final = (
+_LOCAL: Final = (
     "localhost local lan home.arpa 127.0.0.0/8 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 169.254.0.0/16 0.0.0.0 "
     "::1 fc00::/7 fe80::/10"
 ).split()
@@ -43,7 +41,14 @@ class Proxy:
 def select_proxy(host: str, port: int) -> Proxy | None:
     """Return the proxy for a TLS connection, or None to connect directly. Raise :class:`BadProxy`."""
     variable = find_variable("https_proxy") or find_variable("all_proxy")
-    return _parse_proxy(variable) if variable and not is_direct(host, port) else None
+    if not variable or is_excluded(host, port):
+        return None
+    try:
+        return _parse_proxy(variable)
+    except BadProxy:
+        if is_local(host):
+            return None
+        raise
 
 
 def find_variable(name: str) -> str:
@@ -51,16 +56,19 @@ def find_variable(name: str) -> str:
     return next((spelling for spelling in (name, name.upper()) if os.environ.get(spelling, "").strip()), "")
 
 
-def is_direct(host: str, port: int) -> bool:
-    """Return whether an address is local, or excluded by `NO_PROXY`."""
-    excluded = os.environ.get(find_variable("no_proxy"), "").replace(",", " ").lower().split()
-    is_unqualified = not set(host) & set(".:")
-    patterns = (*_ALWAYS_DIRECT, *excluded)
-    return is_unqualified or any(_matches(pattern, host.lower().rstrip("."), port) for pattern in patterns)
+def is_excluded(host: str, port: int) -> bool:
+    patterns = os.environ.get(find_variable("no_proxy"), "").replace(",", " ").lower().split()
+    return any(_matches(pattern, host, port) for pattern in patterns)
+
+
+def is_local(host: str) -> bool:
+    """Return whether a host is on this machine or a private network, which a proxy to the internet may not reach."""
+    return not set(host) & set(".:") or any(_matches(pattern, host, 0) for pattern in _LOCAL)
 
 
 def _matches(pattern: str, host: str, port: int) -> bool:
     """Match `*`, a domain with its subdomains, an IP address or a CIDR range, each with an optional port."""
+    host = host.lower().rstrip(".")
     if pattern.count(":") == 1 or "]:" in pattern:
         pattern, _, only_port = pattern.rpartition(":")
         if only_port != str(port):

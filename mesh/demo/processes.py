@@ -151,6 +151,7 @@ class ProcessGroup:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
+            env={**os.environ, "no_proxy": "*"},  # The demo stays on this machine.
         )
         child = ChildProcess(name, process, self._on_line)
         self.running.append(child)

@@ -67,9 +67,7 @@ async def serve_tls(nursery, serve, directory, monkeypatch):
 
 
 @pytest.fixture
-def use_proxy(environment, monkeypatch):
-    """Return a function that sets `HTTPS_PROXY`. It applies to loopback too, where the test's servers are."""
-    monkeypatch.setattr("gateway.upstreams.proxy._ALWAYS_DIRECT", ())
+def use_proxy(environment):
     return lambda url: environment(HTTPS_PROXY=url)
 
 
@@ -94,6 +92,18 @@ async def test_settlement_over_mutual_tls_through_a_proxy(world, tinyproxy, use_
         identity = load_identity(world.directory / "gateway")
         with pytest.raises(NotSettlementService, match="revoked"):
             await SettlementClient(identity, parse_upstream(address), is_revoked=lambda serial: True).heads()
+
+
+@pytest.mark.parametrize("url", ["http://ana:wrong@{proxy}", "http://{nobody}", "socks5://{proxy}"])
+async def test_local_service_is_reached_directly_if_the_proxy_fails(world, tinyproxy, use_proxy, url):
+    proxy, log = tinyproxy
+    use_proxy(url.format(proxy=proxy, nobody=f"127.0.0.1:{free_port()}"))
+    with world.service() as service:
+        async with connected(world, "gateway", service.until("ready")["address"]) as client:
+            await client.heads()
+            await client.close()
+            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+    assert log.read_text(encoding="utf-8").count("CONNECT 127") == ("wrong" in url), "the proxy is asked only once"
 
 
 async def test_settlement_through_a_proxy_that_is_reached_over_tls(world, monkeypatch, nursery, tinyproxy, use_proxy):
@@ -146,7 +156,6 @@ async def test_webhook_and_fiscal_requests_through_a_proxy(tmp_path, monkeypatch
         ("http://ana:hunter-3@{proxy}", r"the proxy .* answers '40[17] .*user name and password"),
         ("http://ana:hunter-2@{proxy}", r"the proxy .* answers '50\d .*NO_PROXY"),
         ("http://ana:hunter-2@{nobody}", r"the proxy .* is unavailable: Connection refused"),
-        ("socks5://ana:hunter-2@{proxy}", r"HTTPS_PROXY=.* is not supported"),
     ],
 )
 async def test_proxy_failure_names_the_proxy_and_nothing_has_arrived(world, tinyproxy, use_proxy, url, message):
@@ -158,6 +167,12 @@ async def test_proxy_failure_names_the_proxy_and_nothing_has_arrived(world, tiny
         failure = await HttpsTransport(parse_api_address(f"https://{nobody}")).send(Request("GET", "/", {}, b""))
     assert not failure.may_have_arrived
     assert "hunter" not in f"{raised.value} {failure.message}"
+
+
+async def test_unsupported_proxy_fails_a_request_before_any_connection(world, use_proxy):
+    use_proxy("socks5://ana:hunter-2@127.0.0.1:1")
+    with pytest.raises(UpstreamUnavailable, match=r"HTTPS_PROXY=.*\*\*\*.* is not supported"):
+        await world.client("gateway", "https://ledger.example:7443").heads()
 
 
 @pytest.mark.full

@@ -2,15 +2,12 @@
 
 import pytest
 
-from gateway.upstreams.proxy import BadProxy, select_proxy
+from gateway.upstreams.proxy import BadProxy, is_local, select_proxy
 from tests.unit.mesh.test_redaction import PASSWORDS, assert_hidden
 
 
 @pytest.fixture
 def environment(monkeypatch):
-    for kind in ("http", "https", "all", "no"):
-        monkeypatch.delenv(f"{kind}_proxy", raising=False)
-        monkeypatch.delenv(f"{kind.upper()}_PROXY", raising=False)
     return lambda **variables: [monkeypatch.setenv(name, value) for name, value in variables.items()]
 
 
@@ -35,16 +32,21 @@ def test_precedence_and_spellings(environment, variables, url):
 @pytest.mark.parametrize(
     ("no_proxy", "direct", "proxied"),
     [
-        ("", "127.0.0.1 localhost ::1 10.1.2.3 192.168.84.1 fe80::1%eth0 office gate.local", "192.0.2.1 a.example"),
+        ("", "", "127.0.0.1 localhost 10.1.2.3 office 192.0.2.1 a.example"),
         ("*", "shop.example 192.0.2.1", ""),
         ("a.example, .B.example *.c.example,", "a.example x.a.example b.example. x.c.example", "xa.example example.a"),
         ("a.example:443,b.example:7443", "a.example", "b.example"),
         ("192.0.2.0/25,[2001:db8::1]:443,2001:db8::2,2.200", "192.0.2.9 2001:db8::1 2001:db8::2", "192.0.2.200"),
     ],
 )
-def test_local_and_excluded_hosts_are_reached_directly(environment, no_proxy, direct, proxied):
+def test_excluded_hosts_are_reached_directly(environment, no_proxy, direct, proxied):
     environment(HTTPS_PROXY="proxy:3128", NO_PROXY=no_proxy)
     assert [host for host in f"{direct} {proxied}".split() if select_proxy(host, 443)] == proxied.split()
+
+
+def test_local_hosts():
+    local = "127.0.0.1 localhost ::1 10.1.2.3 192.168.84.1 fe80::1%eth0 office Gate.local.".split()
+    assert [host for host in [*local, "192.0.2.1", "2001:db8::1", "local.example"] if is_local(host)] == local
 
 
 @pytest.mark.parametrize(
