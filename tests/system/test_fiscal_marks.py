@@ -9,9 +9,8 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.fiscal_marks import FiscalAckStore
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.opening import locate_ledger
 from mesh.core.fiscal_mark import FiscalMark, FiscalState
 from mesh.core.kinds import Kind, Lane
 from mesh.demo.shifted_clock import set_clock_offset
@@ -21,6 +20,7 @@ from tests.programs import Line, Program, run_ok
 from tests.system.commands import COURIER, GATEWAY, SETTLEMENT, STATUS, VENUE
 from tests.system.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option
 from tests.system.processes import until_in_sync
+from tests.system.test_postgres_service import configure
 
 DEVICES: Final = {"bar": ("reader", "till"), "gate": ("gateway",), "books": ("settlement",), "phone": ("courier",)}
 
@@ -57,18 +57,22 @@ class Field:
     def agent_sends_everything(self, settlement: Path) -> FiscalMark:
         """Acknowledge the ledger's last sale, as the agent would."""
         root = load_identity(settlement).root
-        with closing(SqliteLedger(settlement / DATABASE_FILE, root, read_only=True)) as ledger:
+        with locate_ledger(settlement, root).read() as ledger:
             sales = [(decode_sale(e.body).number, e, who) for who, e in ledger.entries_of(Lane.MONEY, Kind.SALE)]
         receipt, entry, author = max(sales, key=lambda sale: sale[0])
         log_id, at = entry.log_id, entry.time_ms
         mark = FiscalMark(author.serial, receipt, "fr-1", log_id, entry.seq, "record", "signed", FiscalState.LIVE, at)
-        FiscalAckStore(settlement, root).put(mark)
+        with closing(FiscalAckStore(settlement, root)) as acks:
+            acks.put(mark)
         return mark
 
 
-@pytest.fixture
-def field(tmp_path: Path, stack: ExitStack) -> Field:
-    return Field(tmp_path, stack)
+@pytest.fixture(params=["sqlite", pytest.param("postgresql", marks=pytest.mark.soak)])
+def field(tmp_path: Path, stack: ExitStack, request: pytest.FixtureRequest) -> Field:
+    made = Field(tmp_path, stack)
+    if request.param == "postgresql":
+        configure(tmp_path / "books", stack.enter_context(request.getfixturevalue("shared_postgres").new_database()))
+    return made
 
 
 def sells(bar: Program) -> Line:
