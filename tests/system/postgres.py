@@ -12,7 +12,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import secrets
 import shutil
 import socket
@@ -26,6 +25,7 @@ from typing import Any, Final
 import psycopg
 
 from tests.ondisk.event import wait_until
+from tests.system.daemons import unprivileged
 
 PROGRAMS: Final = Path("/usr/lib/postgresql")
 OWNER: Final = "owner"
@@ -45,11 +45,9 @@ class Server:
         self._data = directory / "data"
         newest = max(PROGRAMS.iterdir(), key=lambda path: int(path.name) if path.name.isdigit() else 0)
         self._programs = newest / "bin"
-        self._user: dict[str, Any] = {}
-        if os.geteuid() == 0:
-            nobody = pwd.getpwnam("nobody")
-            os.chown(directory, nobody.pw_uid, nobody.pw_gid)
-            self._user = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+        self._user = unprivileged()
+        if self._user:
+            os.chown(directory, self._user["user"], self._user["group"])
         if primary is not None:
             self._run("pg_basebackup", "--dbname", primary.address(), "-R", "--no-sync", "--checkpoint", "fast")
         else:
