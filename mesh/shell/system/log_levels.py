@@ -16,8 +16,8 @@ class Level(StrEnum):
 
 
 _INFO: Final = """
-    arrived batch carried catch_up checks declared fiscal_marks forwarded in_step loaded met parted plan reached
-    rebuilding receipts recovered resent standby told
+    arrived backfilling batch carried catch_up checks declared fiscal_marks forwarded in_step loaded met parted plan
+    reached rebuilding receipts recovered resent standby told
 """
 _WARNING: Final = """
     conflict failed network not_loaded note output_dropped refused revoked rolled_back trouble unreachable warning
