@@ -1,7 +1,7 @@
 """The ledger's rows in PostgreSQL, with few round trips.
 
-Writes are buffered until the commit, or until a query might read them. The `prefetch_` methods read the rows of many
-keys at once. What they cache stays valid, because a session is either a snapshot or the only writer.
+Writes are buffered until the commit, a full buffer, or a query that might read them. The `prefetch_` methods read the
+rows of many keys at once. What they cache stays valid, because their session is a snapshot or the only writer.
 """
 
 from __future__ import annotations
@@ -128,6 +128,7 @@ class PostgresRows:
     def add_entries(self, log: int, first_seq: int, ids: Sequence[bytes], entries: Sequence[bytes]) -> None:
         self._entries.invalidate(log)
         self._ids.invalidate(log)
+        self._buffer.flush_if_full()
         self._buffer.write(tables.ENTRY, zip(repeat(log), count(first_seq), ids, entries, strict=False))
 
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:

@@ -1,4 +1,4 @@
-"""Collects a transaction's writes, and sends them in a number of statements that does not depend on their size."""
+"""Collects a transaction's writes, and sends them in few statements."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from mesh.views.lists.stock import StockMovement
 
 COPY_ROWS_MIN: Final = 500
 """From this many rows on, COPY saves more than its two round trips cost."""
+BUFFERED_ROWS_MAX: Final = 4000
+"""The buffer is flushed at this size. Holding all rows of the largest upload would take about 25 MB."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -106,6 +108,10 @@ class WriteBuffer:
 
     def has_upserts(self, table: Table) -> bool:
         return bool(self._upserted.get(table))
+
+    def flush_if_full(self) -> None:
+        if sum(map(len, (*self._appended.values(), *self._upserted.values()))) >= BUFFERED_ROWS_MAX:
+            self.flush()
 
     def write(self, table: Table, rows: Iterable[Row]) -> None:
         if (key := table.key) is None:
