@@ -15,26 +15,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeVar
 
-import trio
-
 from gateway.fiscal.outbox import FiscalOutbox
 from gateway.fiscal.resources import ApiResource
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS
 from gateway.fiscal.state import Chain
 from gateway.settlement.fiscal_connection import FiscalConnection, FiscalLease
 from gateway.settlement.opening import locate_ledger
+from gateway.settlement.waiting import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
-from mesh.errors import LocalError
 
 _Result = TypeVar("_Result")
 
 # Keys of the outbox's configuration table.
 UNVERIFIED_SYSTEMS: Final = "unverified systems"
 _LAST_TURN: Final = "last lease"
-
-COMMAND_WAIT_S: Final = 12.0
-"""Long enough for the lease of an agent that crashed to expire."""
 
 
 @asynccontextmanager
@@ -61,15 +56,9 @@ def run_exclusively(
     """Run a command's `work` under the lease, or raise `LocalError` if another process keeps it."""
 
     async def run() -> _Result:
-        deadline = trio.current_time() + COMMAND_WAIT_S
-
-        def on_waiting(reason: str) -> None:
-            if trio.current_time() > deadline:
-                raise LocalError(
-                    f"{reason}. Nothing was sent: the database must be running, and the fiscal agent of this venue "
-                    f"stopped on every machine"
-                )
-
+        on_waiting = wait_briefly(
+            "Nothing was sent: the database must be running, and this venue's fiscal agent stopped on every machine"
+        )
         connection = locate_ledger(directory, root).connect_fiscal()
         async with exclude_other_machines(connection, outbox, on_waiting, creates_ledger=True):
             return await work()

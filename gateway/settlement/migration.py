@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import Final
 
 import trio
 
@@ -19,18 +18,15 @@ from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, mis
 from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE, read_acks_file
 from gateway.settlement.postgres.fiscal import write_acks
-from gateway.settlement.postgres.lease import LEASE_S
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.store import PostgresStore
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.postgres.transfer import import_ledger
 from gateway.settlement.schema import create_missing_tables
+from gateway.settlement.waiting import wait_briefly
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import require_absent, sync_directory
 from mesh.shell.system.lock import lock_directory
-
-_LEASE_WAIT_S: Final = LEASE_S + 2
-"""Long enough for the lease of a service that crashed to expire."""
 
 
 async def migrate(store: PostgresStore, backup: Path | None, *, replace: bool, report: Callable[[str], None]) -> int:
@@ -48,15 +44,9 @@ async def migrate(store: PostgresStore, backup: Path | None, *, replace: bool, r
         if backup is None:
             require_absent(source.with_name(MIGRATED_FILE))
         is_restore = replace or backup is not None or state is LedgerFileState.WAL_MISSING
-        deadline = trio.current_time() + _LEASE_WAIT_S
-
-        def on_waiting(reason: str) -> None:
-            if trio.current_time() > deadline:
-                raise LocalError(
-                    f"{reason}. Nothing was changed: the database must be running, and every settlement service of "
-                    f"this venue stopped"
-                )
-
+        on_waiting = wait_briefly(
+            "Nothing was changed: the database must be running, and every settlement service of this venue stopped"
+        )
         async with store.sole_writer(on_waiting) as session:
             entries = await trio.to_thread.run_sync(
                 lambda: _copy(store, session, source, replace=replace, is_restore=is_restore, report=report)

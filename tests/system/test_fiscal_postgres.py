@@ -12,7 +12,6 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.fiscal import exclusion
 from gateway.fiscal.cli import fiscal
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement_api import BatchStatus, OfferedBatch
@@ -260,7 +259,7 @@ def test_stale_agent_adopts_a_resubmission_and_a_reset(site):
 
 @pytest.mark.full
 def test_commands_that_write_are_refused_while_another_machine_sends(site, monkeypatch):
-    monkeypatch.setattr(exclusion, "COMMAND_WAIT_S", 0.0)
+    monkeypatch.setattr("gateway.settlement.waiting.COMMAND_WAIT_S", 0.0)
     other = site.copy("standby")
     site.start_agent().until("ready")
     company, answers = site.directory / "company.toml", site.directory / "answers"
