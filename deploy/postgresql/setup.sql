@@ -6,5 +6,7 @@ CREATE ROLE tapmesh LOGIN;
 CREATE DATABASE tapmesh;
 REVOKE ALL ON DATABASE tapmesh FROM PUBLIC;
 GRANT CONNECT, CREATE ON DATABASE tapmesh TO tapmesh;
+-- For the metrics of replication. It also shows the role the statements of other sessions, without their parameters.
+GRANT pg_read_all_stats TO tapmesh;
 
 \password tapmesh

@@ -26,6 +26,7 @@ from gateway.settlement.stock_report import stock_lines, stock_report, stock_row
 from gateway.settlement.store import LedgerStore
 from mesh.commands.inspection import format_time
 from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.running import run_interruptible
 from mesh.core.text import encode_csv
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
@@ -298,7 +299,7 @@ def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
             )
         from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
 
-        entries = trio.run(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
+        entries = run_interruptible(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
     echo(f"{entries} entries are in {store}: the ledger matches its entries")
     if backup_file is None:
         echo(f"The old file is now {directory / MIGRATED_FILE}, and is no longer used")
