@@ -12,7 +12,7 @@ from gateway.settlement.accounts import WristbandAccounts
 from gateway.settlement.case_source import LedgerCases
 from gateway.settlement.drawers import register_drawers
 from gateway.settlement.holdings import LedgerHoldings
-from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
+from gateway.settlement.ingest import LedgerIngest
 from gateway.settlement.ledger import CONTRA_ACCOUNT, Account
 from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.missing_taps import find_missing_taps
@@ -20,15 +20,16 @@ from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.overview import LedgerOverview
 from gateway.settlement.posted_amounts import WristbandHistory
 from gateway.settlement.rebuild import current_rules_row, has_current_postings, has_current_stock, replay_entries
-from gateway.settlement.rows import EntryRange, LedgerRows, OrderRow, RefusedForkRow
+from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow
 from gateway.settlement.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
 from gateway.settlement.takings import TakingsReport, compute_takings
 from gateway.settlement.usage import heads_that_fit
+from gateway.settlement.verification import VerificationQueue
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
 from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.entry import Entry, decode_entry, entry_id
+from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.quota import Quotas
 from mesh.entries.catalogue import Catalogue
@@ -66,12 +67,7 @@ class VenueLedger:
         self._stock = LedgerStock(rows, self._logs)
         self.is_up_to_date = has_current_postings(rows, self._logs)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
-        self._unverified = {
-            (log.log_id, head.branch): None
-            for log in self._logs.by_id.values()
-            for head in log.heads
-            if not head.is_verified
-        }
+        self._unverified = VerificationQueue(rows, self._logs, self._ingest)
 
     # -- Writing ---------------------------------------------------------------------------------------------------
 
@@ -79,11 +75,7 @@ class VenueLedger:
         """Idempotently store and post the valid batches in `runs`. Return one result per batch, in order."""
         with self._posting_transaction():
             outcomes = self._ingest.ingest_all(runs)
-        for log_id in dict.fromkeys(batch.log_id for batch in runs):
-            log = self._logs.by_id.get(log_id)
-            for head in log.heads if log is not None else ():
-                if not head.is_verified:
-                    self._unverified[log_id, head.branch] = None
+        self._unverified.add(batch.log_id for batch in runs)
         return outcomes
 
     @property
@@ -108,17 +100,7 @@ class VenueLedger:
         """Like :meth:`mark_verified` for each pair of arguments, in one transaction."""
         with self._posting_transaction():
             for work, bad_seqs in checked:
-                log = self._logs.by_id[work.log_id]
-                head = self._head(log, work.branch)
-                head.verified_up_to = max(head.verified_up_to, work.first_seq + len(work.entries))
-                for seq in bad_seqs:
-                    bad_id = entry_id(work.entries[seq - work.first_seq])
-                    self._ingest.quarantine(log, seq, bad_id, BAD_SIGNATURE)
-                    self._ingest.distrust(log, seq)
-                self._logs.write_head(log, head)
-                self._logs.mark_changed(log)
-                if head.is_verified:
-                    del self._unverified[work.log_id, work.branch]
+                self._unverified.record(work, bad_seqs)
 
     def heed(self, proofs: Iterable[bytes]) -> None:
         """Apply the fork proofs from another ledger's :meth:`refused_forks`, ignoring invalid ones."""
@@ -230,30 +212,11 @@ class VenueLedger:
 
     def next_unverified(self, entries_max: int) -> results.UnverifiedEntries | None:
         """Return the next entries to verify and pass to :meth:`mark_verified`, or None if all are verified."""
-        if not self._unverified:
-            return None
-        # Rotate the queue, so that a long log cannot starve the others.
-        log_id, branch = next(iter(self._unverified))
-        del self._unverified[log_id, branch]
-        self._unverified[log_id, branch] = None
-        log = self._logs.by_id[log_id]
-        head = self._head(log, branch)
-        chain = self._logs.chain(log, head.position, head.verified_up_to, entries_max=entries_max)
-        entries = tuple(data for _, data in chain)
-        return results.UnverifiedEntries(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
+        return self._unverified.next_branch(entries_max)
 
     def next_unverified_logs(self, entries_max: int) -> list[results.UnverifiedEntries]:
         """Like :meth:`next_unverified`, but continue with further logs until there are `entries_max` entries."""
-        ranges: list[EntryRange] = []
-        for log_id, branch in self._unverified:
-            log = self._logs.by_id[log_id]
-            head = self._head(log, branch)
-            count = min(entries_max, head.position.seq + 1 - head.verified_up_to)
-            ranges.append((log.number, head.verified_up_to, head.verified_up_to + count - 1))
-            if not (entries_max := entries_max - count):
-                break
-        self._rows.prefetch_entries(ranges)
-        return [work for _, first, last in ranges if (work := self.next_unverified(last - first + 1))]
+        return self._unverified.next_branches(entries_max)
 
     def totals(self, *, scan: bool = True) -> results.LedgerTotals:
         """Without `scan`, trust the logs' own counts of entries instead of reading most of the file."""
@@ -265,8 +228,7 @@ class VenueLedger:
 
     def count_unverified(self) -> int:
         """Count the entries whose signatures are not verified yet, without reading the disk."""
-        heads = (head for log in self._logs.by_id.values() for head in log.heads)
-        return sum(max(0, head.position.seq + 1 - head.verified_up_to) for head in heads)
+        return self._unverified.count_entries()
 
     def count_double_spent(self, limit: int) -> int:
         """Count the wristbands with a double spend, up to `limit`, without reading their taps."""
@@ -496,7 +458,3 @@ class VenueLedger:
             if log.certificate.serial in trust.revocations
         ]
         return sorted(revoked, key=lambda log: log.log_id)[:limit]
-
-    @staticmethod
-    def _head(log: LedgerLog, branch: int) -> BranchHead:
-        return next(head for head in log.heads if head.branch == branch)

@@ -1,8 +1,10 @@
 """A small event run with real programs: what `make_event.py` records and `test_released_events.py` continues."""
 
 import json
+import subprocess
 import time
 from contextlib import ExitStack
+from pathlib import Path
 
 from tests.programs import PATIENCE_S, TREE, Program, free_udp_port, run_ok
 from tests.system.commands import CARD_TERMINAL, TAPMESH
@@ -73,6 +75,13 @@ class Event(ExitStack):
         """Return the JSON lines that a reporting command prints for a device."""
         output = self.run(*command.split(), "--dir", self.directory / device, "--json")
         return [json.loads(line) for line in output.splitlines()]
+
+
+def unpack_event(commit, directory):
+    """Return the event that a released version recorded, extracted into `directory`."""
+    archive = Path(__file__).parent / "events" / f"{commit}.tar.gz"
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=directory, check=True)
+    return Event(directory)
 
 
 def phone_address(program):

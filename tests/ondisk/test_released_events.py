@@ -1,23 +1,23 @@
 """An event that a released version stored opens whole, and continues with this version. See `make_event.py`."""
 
+import gzip
 import json
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 from urllib.request import urlopen
 
+import psycopg
 import pytest
 
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
-from tests.ondisk.event import Event, phone_address, wait_until
+from tests.ondisk.event import phone_address, unpack_event, wait_until
+from tests.system.deployment import use_database
 from tests.system.postgres import postgres
 
 
 @pytest.fixture(params=["68aeeda"])
 def event(request, tmp_path):
-    archive = Path(__file__).parent / "events" / f"{request.param}.tar.gz"
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=tmp_path, check=True)
-    with Event(tmp_path) as unpacked:
+    with unpack_event(request.param, tmp_path) as unpacked:
         yield unpacked
 
 
@@ -41,6 +41,21 @@ def test_reports_are_those_of_the_released_version(event):
             recorded[0]["cash"][0]["box_minor"] += 1480
         assert_includes(event.report(command, device), recorded, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("version", [1])
+def test_postgres_ledger_opens_whole_and_continues(event, database_address, version):
+    home = event.directory / "settlement"
+    dump = Path(__file__).parent / "postgres_ledgers" / f"{version}.sql.gz"
+    with psycopg.connect(database_address, autocommit=True) as connection:
+        connection.execute(gzip.decompress(dump.read_bytes()))
+    for name in ("settlement.db", "fiscal-marks.db"):
+        for file in home.glob(f"{name}*"):
+            file.unlink()
+    use_database(home, database_address)
+    test_reports_are_those_of_the_released_version(event)
+    test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event)
 
 
 def test_fiscal_store_is_upgraded_and_keeps_its_sales(event):

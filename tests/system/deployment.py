@@ -43,6 +43,11 @@ def load_bootstrap_bundle(office: Path, *devices: Path) -> None:
     bundle.unlink()
 
 
+def use_database(directory: Path, address: str) -> None:
+    """Configure a settlement service to keep its ledger on PostgreSQL."""
+    (directory / "device.toml").write_text(f'ledger = "{address}"\n', encoding="utf-8")
+
+
 def ledger_report(directory: Path, tree: Path = TREE) -> Line:
     return json.loads(run_ok(SETTLEMENT, "show", "--dir", directory, "--json", tree=tree))
 

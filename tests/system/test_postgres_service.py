@@ -6,25 +6,18 @@ import socket
 import subprocess
 from contextlib import ExitStack, closing
 from http import HTTPStatus
-from pathlib import Path
 
 import apsw
 import pytest
 
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from mesh.shell.identity.keys import load_identity
-from tests.ondisk.event import Event, wait_until
+from tests.ondisk.event import unpack_event, wait_until
 from tests.programs import run, run_ok
 from tests.system import test_stock as stock
 from tests.system.commands import SETTLEMENT, TAPMESH
-from tests.system.deployment import HOST, LISTEN, create_office, enrol, ledger_report, start_settlement
+from tests.system.deployment import HOST, LISTEN, create_office, enrol, ledger_report, start_settlement, use_database
 from tests.system.postgres import postgres
-
-RELEASED_EVENT = Path(__file__).parents[1] / "ondisk" / "events" / "68aeeda.tar.gz"
-
-
-def configure(directory, address):
-    (directory / "device.toml").write_text(f'ledger = "{address}"\n', encoding="utf-8")
 
 
 def stop(service):
@@ -41,8 +34,7 @@ def failure(code, *arguments):
 @pytest.fixture
 def event(tmp_path):
     """An event of a released version, whose ledger was posted under older rules."""
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", RELEASED_EVENT], cwd=tmp_path, check=True)
-    with Event(tmp_path) as unpacked:
+    with unpack_event("68aeeda", tmp_path) as unpacked:
         yield unpacked
 
 
@@ -68,7 +60,7 @@ def test_migrated_ledger_gives_the_same_reports_and_continues(event, database_ad
         service.until("ready")
         wait_until(lambda: (report := ledger_report(twin))["verified"] == report["entries"])
         stop(service)
-    configure(home, database_address)
+    use_database(home, database_address)
     assert "settlement migrate" in failure(2, "run", "--dir", home, *LISTEN)
     assert "the ledger matches its entries" in run_ok(SETTLEMENT, "migrate", "--dir", home)
     assert not (home / "settlement.db").exists()
@@ -90,7 +82,7 @@ def test_failed_migration_changes_nothing(event, database_address):
     with start_settlement(home) as service:
         service.until("ready")
         assert "no database is configured" in failure(2, "migrate", "--dir", home)
-        configure(home, database_address)
+        use_database(home, database_address)
         assert "in use" in failure(2, "migrate", "--dir", home)
         stop(service)
     with closing(apsw.Connection(str(home / "settlement.db"))) as db:
@@ -105,7 +97,7 @@ def test_failed_migration_changes_nothing(event, database_address):
 @pytest.mark.parametrize("method", ["backup", "backup to SQLite", "pg_dump"])
 def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, database_address, require_program, method):
     home, backup = event.directory / "settlement", event.directory / "backup"
-    configure(home, database_address)
+    use_database(home, database_address)
     run_ok(SETTLEMENT, "migrate", "--dir", home)
     event.open()
     if method == "pg_dump":
@@ -141,7 +133,7 @@ def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, databas
 def test_promotion_of_a_lagging_replica_is_repaired_unattended(event, require_program):
     home = event.directory / "settlement"
     with postgres(require_program) as server, server.replica() as replica:
-        configure(home, server.address())
+        use_database(home, server.address())
         run_ok(SETTLEMENT, "migrate", "--dir", home)
         before = ledger_report(home)["sales_minor"]
         event.open()
@@ -159,7 +151,7 @@ def test_standby_takes_over_the_shop_and_the_stock(tmp_path, database_address):
     event, home = stock.Event(tmp_path), tmp_path / "settlement"
     event.deliver()
     event.enrol_all()
-    configure(home, database_address)
+    use_database(home, database_address)
     with ExitStack() as stack:
         active = stack.enter_context(event.service())
         shop, address = stock.Shop(active.until("shop")), active.until("ready")["address"]
@@ -189,7 +181,7 @@ def test_standby_takes_over_the_shop_and_the_stock(tmp_path, database_address):
 @pytest.mark.full
 def test_service_waits_for_a_database_that_is_down(home, require_program):
     with postgres(require_program) as server:
-        configure(home, server.address())
+        use_database(home, server.address())
         assert "no settlement service has run there" in failure(2, "show", "--dir", home)
         server.stop()
         assert "is not available" in failure(4, "show", "--dir", home)
@@ -210,7 +202,7 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
         return check["outcome"], check["found"]
 
     with postgres(require_program) as server:
-        configure(home, server.address())
+        use_database(home, server.address())
         results = [diagnosis()]
         for setting in ("fsync = on", "synchronous_standby_names = 'replica'"):
             server.execute(f"ALTER SYSTEM SET {setting}")
@@ -232,7 +224,7 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
     ],
 )
 def test_bad_address_is_explained_without_its_password(home, database_address, address, message):
-    configure(home, address.format(address=database_address))
+    use_database(home, address.format(address=database_address))
     error = failure(2, "run", "--dir", home, *LISTEN)
     assert message in error
     assert "hunter2" not in error + run_ok(TAPMESH, "device", "settings", "--dir", home)

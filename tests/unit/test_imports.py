@@ -39,7 +39,7 @@ PURE: Final = tuple(
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
     gateway.forward gateway.settlement.accounts gateway.settlement.authorisation gateway.settlement.closing
     gateway.settlement.case_source gateway.settlement.drawers gateway.settlement.holdings gateway.settlement.overview
-    gateway.settlement.sales_journal gateway.settlement.takings
+    gateway.settlement.sales_journal gateway.settlement.takings gateway.settlement.verification
     gateway.settlement.ingest gateway.settlement.ledger gateway.settlement.log_contents gateway.settlement.logs
     gateway.settlement.missing_taps gateway.settlement.online_checks gateway.settlement.posted_amounts
     gateway.settlement.rebuild gateway.settlement.reissues gateway.settlement.rows gateway.settlement.stock

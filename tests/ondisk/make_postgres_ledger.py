@@ -1,0 +1,33 @@
+"""Record a ledger in this version's PostgreSQL schema: `python -m tests.ondisk.make_postgres_ledger`.
+
+Run it once per schema version, and commit `postgres_ledgers/VERSION.sql.gz`. Never regenerate it. The ledger is that
+of the recorded event of 68aeeda, so that `test_released_events.py` can continue the event.
+"""
+
+import gzip
+import shutil
+import subprocess
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from gateway.settlement.postgres.schema import SCHEMA_VERSION
+from tests.ondisk.event import unpack_event
+from tests.system.deployment import use_database
+from tests.system.postgres import postgres
+
+
+def main():
+    with TemporaryDirectory() as scratch, unpack_event("68aeeda", Path(scratch)) as event, postgres(shutil.which) as db:
+        use_database(event.directory / "settlement", db.address())
+        event.run("settlement", "migrate", "--dir", event.directory / "settlement")
+        ((schema,),) = db.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'tapmesh%'")
+        # These columns name this machine.
+        db.execute(f"UPDATE {schema}.lease SET holder = ''", f"UPDATE {schema}.store SET writer = ''")
+        dump = subprocess.check_output(["pg_dump", "--no-owner", "--inserts", db.address()])
+    statements = b"".join(line for line in dump.splitlines(keepends=True) if not line.startswith((b"--", b"\\")))
+    with (Path(__file__).with_name("postgres_ledgers") / f"{SCHEMA_VERSION}.sql.gz").open("xb") as file:
+        file.write(gzip.compress(statements, mtime=0))
+
+
+if __name__ == "__main__":
+    main()
