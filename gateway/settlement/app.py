@@ -6,6 +6,7 @@ connection at once. A process that loses its lease or the database drops its mem
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -101,6 +102,7 @@ class _Process:
                     standing_by = trio.CancelScope()
                     nursery.start_soon(self._close_connections, standing_by)
                     await trio.sleep(pause_s)
+                    gc.collect()  # Frees the previous ledger, which has reference cycles.
                     async with write(new_epoch=new_epoch) as held:
                         new_epoch = False
                         standing_by.cancel()

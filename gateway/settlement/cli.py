@@ -143,6 +143,7 @@ def run(
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
+    freeze_loaded_objects()
     with exit_on_error():
         trio.run(main)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from gateway.settlement.service import check_signatures
@@ -13,6 +13,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.bench.settle_traffic import Traffic
 from mesh.errors import LocalError
 from mesh.limits import VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 
 @dataclass(slots=True)
@@ -21,7 +22,8 @@ class TimedLedger:
     posting_s: float = 0.0
     cpu_s: float = 0.0
     verifying_s: float = 0.0
-    last_rate: float = 0.0
+    uploads: list[tuple[int, float]] = field(default_factory=list)
+    """Each upload's number of entries and seconds."""
 
     def post(self, upload: Sequence[OfferedBatch]) -> None:
         began, cpu_began = time.perf_counter(), time.process_time()
@@ -29,7 +31,7 @@ class TimedLedger:
         elapsed_s = time.perf_counter() - began
         self.posting_s += elapsed_s
         self.cpu_s += time.process_time() - cpu_began
-        self.last_rate = sum(batch.count for batch in upload) / elapsed_s
+        self.uploads.append((sum(batch.count for batch in upload), elapsed_s))
 
     def verify(self) -> None:
         began = time.perf_counter()
@@ -45,16 +47,25 @@ class TimedLedger:
                 f"the measurement is invalid: the ledger has {totals}, and {entries} entries of {traffic.cards} "
                 f"wristbands were sent"
             )
+        count = len(self.uploads)
+        fifths = (self.uploads[part * count // 5 : (part + 1) * count // 5] for part in range(5))
         return {
             "entries_per_s": round(entries / self.posting_s),
-            "last_batch_entries_per_s": round(self.last_rate),
+            "last_batch_entries_per_s": _rate(self.uploads[-1:]),
+            "entries_per_s_by_fifth": [_rate(part) for part in fifths if part],
             "verified_entries_per_s": round(entries / (self.posting_s + self.verifying_s)),
             "cpu_us_per_entry": round(1e6 * self.cpu_s / entries, 1),
         }
 
 
+def _rate(uploads: Sequence[tuple[int, float]]) -> int:
+    entries, seconds = zip(*uploads, strict=True)
+    return round(sum(entries) / sum(seconds))
+
+
 def time_ledgers(traffic: Traffic, ledgers: Sequence[VenueLedger]) -> list[dict[str, Any]]:
     """Return each ledger's figures. The ledgers take turns at every upload, so that other load affects all alike."""
+    freeze_loaded_objects()  # As the service does.
     timed = [TimedLedger(ledger) for ledger in ledgers]
     for upload in traffic.uploads:
         for ledger in timed:

@@ -67,10 +67,10 @@ class Session(InterruptibleConnection):
         self._warnings: list[str] = []
 
     def execute(self, statement: str, values: Sequence[object] | None = None) -> list[Row]:
-        """Return the rows of a statement. Without `values` there may be several statements."""
+        """Return the rows of a statement. Without `values` there may be several, and the last one's are returned."""
         with self.cursor() as cursor:
             cursor.execute(self.qualify(statement), values, binary=values is not None)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.set_result(-1).description else []
 
     def copy_in(self, table: str, types: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         """Append rows that have all the table's columns, with these PostgreSQL types."""

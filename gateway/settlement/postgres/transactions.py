@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from psycopg import sql
+
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import StorageError, TapmeshError
@@ -49,7 +51,7 @@ class WriterSession(Session):
     def __init__(self, database: VenueDatabase, writer: str) -> None:
         """`writer` must differ from that of every other session, past or future."""
         super().__init__(database)
-        self._writer = writer
+        self._writer, self._quoted_writer = writer, sql.quote(writer)
         self._commits = -1
         self._is_in_transaction = False
 
@@ -71,8 +73,7 @@ class WriterSession(Session):
             return
         self._is_in_transaction = True
         try:
-            self.execute(_BEGIN_WRITE)
-            if not self.execute(_FENCE, (self._writer, self._commits)):
+            if not self.execute(f"{_BEGIN_WRITE}; {_FENCE % (self._quoted_writer, self._commits)}"):  # One round trip.
                 raise LedgerUnavailable("another process has taken over the ledger, or the database was rolled back")
             self._commits += 1
             yield
