@@ -59,8 +59,7 @@ class TimedLedger:
 
 
 def _rate(uploads: Sequence[tuple[int, float]]) -> int:
-    entries, seconds = zip(*uploads, strict=True)
-    return round(sum(entries) / sum(seconds))
+    return round(sum(entries for entries, _ in uploads) / sum(seconds for _, seconds in uploads))
 
 
 def time_ledgers(traffic: Traffic, ledgers: Sequence[VenueLedger]) -> list[dict[str, Any]]:

@@ -61,6 +61,12 @@ def start_gateway(directory: Path, upstream_port: int, *options: str, tree: Path
     return Program(GATEWAY, "run", "--dir", directory, *LOCAL_OPTIONS, upstream, *options, tree=tree)
 
 
+def stop(program: Program) -> None:
+    """Send SIGTERM, and assert a clean exit."""
+    program.process.terminate()
+    assert program.wait() == 0, program.stderr.read()
+
+
 def port_of(program: Program) -> int:
     """Wait until a program is ready, and return its listening port."""
     return program.first("ready")["port"]

@@ -18,9 +18,8 @@ from mesh.entries.sale import decode_sale
 from mesh.shell.identity.keys import load_identity
 from tests.programs import Line, Program, run_ok
 from tests.system.commands import COURIER, GATEWAY, SETTLEMENT, STATUS, VENUE
-from tests.system.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option
+from tests.system.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option, use_database
 from tests.system.processes import until_in_sync
-from tests.system.test_postgres_service import configure
 
 DEVICES: Final = {"bar": ("reader", "till"), "gate": ("gateway",), "books": ("settlement",), "phone": ("courier",)}
 
@@ -71,7 +70,7 @@ class Field:
 def field(tmp_path: Path, stack: ExitStack, request: pytest.FixtureRequest) -> Field:
     made = Field(tmp_path, stack)
     if request.param == "postgresql":
-        configure(tmp_path / "books", stack.enter_context(request.getfixturevalue("shared_postgres").new_database()))
+        use_database(tmp_path / "books", stack.enter_context(request.getfixturevalue("shared_postgres").new_database()))
     return made
 
 

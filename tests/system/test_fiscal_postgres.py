@@ -24,10 +24,9 @@ from tests.fiscal_world import FISH
 from tests.ondisk.event import wait_until
 from tests.programs import run_ok, unwrap
 from tests.system.commands import SETTLEMENT
-from tests.system.deployment import start_settlement
+from tests.system.deployment import start_settlement, stop, use_database
 from tests.system.postgres import postgres
 from tests.system.test_fiscal import World
-from tests.system.test_postgres_service import configure, stop
 
 
 class Site(World):
@@ -40,7 +39,7 @@ class Site(World):
         stack.enter_context(self.trial)
         self.gateway = load_identity(self.venue.device("gate", Role.GATEWAY).write_directory(directory / "gate"))
         if address is not None:
-            configure(self.settlement, address)
+            use_database(self.settlement, address)
         self.serve()
         self.arrives()
         self.set_up()
@@ -133,7 +132,7 @@ def test_migration_keeps_acknowledgements_status_and_export(tmp_path, stack, dat
     stop(agent)
     stop(site.service)
     before = site.status(), site.export("sqlite.zip")
-    configure(site.settlement, database_address)
+    use_database(site.settlement, database_address)
     run_ok(SETTLEMENT, "migrate", "--dir", site.settlement)
     assert (site.status(), site.export("postgresql.zip")) == before
     (site.settlement / "fiscal-marks.db").unlink()
@@ -156,7 +155,7 @@ def test_running_agent_follows_a_migration(tmp_path, stack, database_address):
     agent = site.start_agent()
     site.sell_and_follow(agent)
     stop(site.service)
-    configure(site.settlement, database_address)
+    use_database(site.settlement, database_address)
     run_ok(SETTLEMENT, "migrate", "--dir", site.settlement)
     site.serve()
     site.sell_and_follow(agent)

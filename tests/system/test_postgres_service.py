@@ -16,13 +16,17 @@ from tests.ondisk.event import unpack_event, wait_until
 from tests.programs import run, run_ok
 from tests.system import test_stock as stock
 from tests.system.commands import SETTLEMENT, TAPMESH
-from tests.system.deployment import HOST, LISTEN, create_office, enrol, ledger_report, start_settlement, use_database
+from tests.system.deployment import (
+    HOST,
+    LISTEN,
+    create_office,
+    enrol,
+    ledger_report,
+    start_settlement,
+    stop,
+    use_database,
+)
 from tests.system.postgres import postgres
-
-
-def stop(service):
-    service.process.terminate()
-    assert service.wait() == 0, service.stderr.read()
 
 
 def failure(code, *arguments):
