@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +13,7 @@ from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_
 from gateway.settlement.contacts import ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.database import DATABASE_FILE, open_read_only
 from gateway.settlement.fiscal_connection import FileFiscalConnection
-from gateway.settlement.rows import LedgerRows
+from gateway.settlement.rows import LedgerRows, LedgerUnavailable
 from gateway.settlement.schema import create_missing_tables
 from gateway.settlement.sqlite_store import SqliteLedger, SqliteRows
 from gateway.settlement.store import ActiveLedger
@@ -57,7 +57,12 @@ class FileStore:
             yield SqliteRows(db)
 
     def connect_fiscal(self) -> FileFiscalConnection:
-        return FileFiscalConnection(self)
+        return FileFiscalConnection(self.directory, self._read_rows_if_present)
+
+    def _read_rows_if_present(self) -> AbstractContextManager[LedgerRows | None]:
+        if self.is_migrated:
+            raise LedgerUnavailable("the ledger was moved to PostgreSQL")
+        return self.read_rows() if self.path.exists() else nullcontext()
 
     def contacts(self) -> dict[int, int]:
         return read_contacts(self.directory)

@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, clos
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 from urllib.parse import quote
 
 import apsw
@@ -22,9 +22,6 @@ from gateway.settlement.rows import LedgerRows, LedgerUnavailable
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.errors import PeerError, StorageError
-
-if TYPE_CHECKING:
-    from gateway.settlement.file_store import FileStore
 
 FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """
@@ -86,17 +83,12 @@ def storage_errors_as_unavailable() -> Iterator[None]:
 class FileFiscalConnection:
     """Implements :class:`FiscalConnection`. Files are open only for milliseconds, so they can be replaced."""
 
-    def __init__(self, store: FileStore) -> None:
-        self._store, self._path = store, store.directory / FISCAL_ACKS_FILE
+    def __init__(self, directory: Path, open_rows: Callable[[], AbstractContextManager[LedgerRows | None]]) -> None:
+        self._path, self._open_rows = directory / FISCAL_ACKS_FILE, open_rows
 
     @contextmanager
     def snapshot(self) -> Iterator[LedgerRows | None]:
-        if self._store.is_migrated:
-            raise LedgerUnavailable("the ledger was moved to PostgreSQL")
-        if not self._store.path.exists():
-            yield None
-            return
-        with storage_errors_as_unavailable(), self._store.read_rows() as rows:
+        with storage_errors_as_unavailable(), self._open_rows() as rows:
             yield rows
 
     def read_acks(self) -> dict[int, FiscalMark]:
