@@ -10,6 +10,7 @@ import psycopg
 import pytest
 
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
+from mesh.shell.identity.keys import load_identity
 from tests.ondisk.event import phone_address, unpack_event, wait_until
 from tests.system.deployment import use_database
 from tests.system.postgres import postgres
@@ -111,4 +112,6 @@ def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_progr
         event.open(backend.address())
         event.tap("order beer", "ntag213")
         wait_until(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
-        assert recorded < set(backend.execute("SELECT * FROM tapmesh_tap"))
+        wait_until(lambda: not backend.execute("SELECT 1 FROM tapmesh_tap WHERE venue_id IS NULL"))
+        venue_id = load_identity(event.directory / "gateway").root.venue_id.hex()
+        assert {(*row, venue_id) for row in recorded} < set(backend.execute("SELECT * FROM tapmesh_tap"))
