@@ -19,6 +19,7 @@ from typing import Final, NoReturn
 import click
 
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
+from mesh.shell.system.interrupts import repeat_lost_interrupts
 from mesh.shell.system.output import report_fatal_error
 
 LINE_CHARS: Final = 100
@@ -44,7 +45,8 @@ def exit_code(error: TapmeshError) -> int:
 def exit_on_error() -> Iterator[None]:
     """Print any `TapmeshError` from the block, even inside an exception group, and exit with its code."""
     try:
-        yield
+        with repeat_lost_interrupts():
+            yield
     except TapmeshError as error:
         _print_and_exit(error)
     except BaseExceptionGroup as group:

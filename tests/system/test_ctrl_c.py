@@ -27,6 +27,27 @@ def test_interrupted_demo_prints_only_aborted() -> None:
     assert playing.communicate(timeout=PATIENCE_S)[1].split() == ["Aborted!"]
 
 
+def test_interrupt_that_python_discards_still_ends_the_command() -> None:
+    code = """
+import signal, threading
+from mesh.commands.output import exit_on_error
+
+class Interrupted:
+    def __del__(self):
+        signal.raise_signal(signal.SIGINT)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try:
+    with exit_on_error():
+        Interrupted()
+        threading.Event().wait()
+except KeyboardInterrupt:
+    print("ended")
+"""
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    assert (done.stdout, done.stderr) == ("ended\n", "")
+
+
 def test_interrupt_is_delivered_only_at_a_checkpoint() -> None:
     seen = []
 
