@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import pytest
 
+from gateway.fiscal.outbox import open_outbox_read_only
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
@@ -205,7 +206,10 @@ def test_agent_resumes_after_a_kill_at_any_step(shared: World) -> None:
     shared.sells(4, 2)
     for _ in range(12):
         with shared.agent() as agent:
-            if agent.until("declared", "phase").get("waiting") == 0:
+            agent.until("declared", "phase")
+        # The agent may have finished between that event and the kill. The next one would then report nothing.
+        with open_outbox_read_only(shared.settlement) as outbox:
+            if any(sale.receipt == shared.sold for sale in outbox.sales()):
                 break
     with shared.agent() as agent:
         shared.sells(1)
