@@ -16,7 +16,7 @@ from mesh.shell.service.status_socket import SOCKET_FILE
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import runs_of
-from tests.programs import run, unwrap
+from tests.programs import eventually, run, unwrap
 from tests.system.commands import LOG
 from tests.system.processes import Enrolled, aborts, own_venue, until_stored
 
@@ -79,7 +79,13 @@ def test_store_of_a_running_device_and_its_copy_verify(tmp_path: Path) -> None:
     root = _root(venue, tmp_path)
     with bar.node() as a, other.node() as b:
         until_stored(b, 301)
-        assert _verify(other.directory, root)[:2] == (0, [_totals(1, 301)])
+
+        def is_on_disk() -> bool:  # A replica is written in the background, and must verify at every stage.
+            code, lines = _verify(other.directory, root)[:2]
+            assert code == 0, lines
+            return lines == [_totals(1, 301)]
+
+        eventually(is_on_disk)
         assert a.process.poll() is None
     copied = tmp_path / "copy"
     shutil.copytree(other.directory, copied, ignore=shutil.ignore_patterns(SOCKET_FILE))
