@@ -48,7 +48,7 @@ class UsedElsewhere(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class AgentEvents:
-    """What the agent tells its operator."""
+    """Callbacks for the agent's log events."""
 
     on_progress: Callable[[AgentProgress], None]
     warn: Callable[[str], None]

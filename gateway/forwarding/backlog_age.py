@@ -1,4 +1,4 @@
-"""How long the oldest item of an upstream's backlog has waited on this device. Pure.
+"""The age of the oldest item in an upstream's backlog on this device. Pure.
 
 The timestamps in entries cannot tell: their authors' clocks may be wrong, and a courier may bring entries that are
 hours old to a gateway that forwards them at once. The backlog is therefore modelled as a first-in, first-out queue,

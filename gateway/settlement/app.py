@@ -38,7 +38,7 @@ _RETRY_S: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class ServiceEvents:
-    """What a service tells its operator. `on_active` and `on_standby` receive the bound port."""
+    """Callbacks for a service's log events. `on_active` and `on_standby` receive the bound port."""
 
     report: Callable[[str], None] = lambda text: None
     on_upload: Callable[[UploadSummary], None] = lambda summary: None

@@ -1,4 +1,4 @@
-"""How long a command waits for a lease. Services wait indefinitely."""
+"""The time limit on a command's wait for a lease. Services wait indefinitely."""
 
 from __future__ import annotations
 

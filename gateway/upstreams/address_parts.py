@@ -1,4 +1,4 @@
-"""What the addresses of all backends share: the prefix for sales, the storage key, and secrets in the query."""
+"""Common parts of backend addresses: the prefix for sales, the storage key, and secrets in the query."""
 
 from __future__ import annotations
 

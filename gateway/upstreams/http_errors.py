@@ -23,7 +23,7 @@ class RequestFailed(PeerError):
     """A request got no usable response."""
 
     reason: str
-    """What went wrong, and through which proxy."""
+    """The cause of the failure, with the proxy if one was used."""
     may_have_arrived: bool = False
     """False if no byte of the request was sent."""
     timed_out: bool = False

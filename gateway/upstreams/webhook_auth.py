@@ -18,7 +18,7 @@ _FILE_OPTIONS: Final = ("secret_file", "token_file", "password_file", "headers_f
 
 @dataclass(frozen=True, slots=True)
 class WebhookAuth:
-    """How a device authenticates to one webhook. Unused file names are empty."""
+    """The credentials for one webhook. Unused file names are empty."""
 
     user: str | None = field(default=None, repr=False)
     """The user name for Basic authentication. Some services take an API key here."""

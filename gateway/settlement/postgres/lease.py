@@ -63,7 +63,7 @@ class Lease:
         self._is_prepared = self._has_logged_in = False
         self._expires = -math.inf
         self.identity = ""
-        """Who the process acts as. Processes that run at the same time must agree on it."""
+        """The device identity of this process. Processes that run at the same time must agree on it."""
         self.generation = 0
         """The number of times that any process has acquired the lease, as of this one's turn."""
         self.details: Callable[[], dict[str, Any]] = dict

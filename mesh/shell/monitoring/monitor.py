@@ -59,7 +59,7 @@ class _Collection:
 
 @dataclass(slots=True)
 class Monitor:
-    """What one program reports on its metrics port. Without that port, nothing that is registered here ever runs."""
+    """The checks and collectors of a metrics port. Without that port, nothing that is registered here ever runs."""
 
     is_enabled: bool = False
     has_started: bool = False

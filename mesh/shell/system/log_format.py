@@ -1,4 +1,4 @@
-"""How a long-running program marks its lines with a time and a level, by where each standard stream leads.
+"""Time and level prefixes for the lines of long-running programs, chosen by each stream's destination.
 
 A terminal gets neither, so that staff see no clutter. journald records the time itself, and takes the level from a
 prefix (sd-daemon(3)). A file or pipe gets both. Commands that are not long-running print plainly.
