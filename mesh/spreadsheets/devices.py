@@ -15,7 +15,7 @@ from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
-from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
 
 COLUMNS: Final = ("name", "roles", "zone")
 _REQUIRED: Final = ("name", "roles")
@@ -27,10 +27,10 @@ class BadDeviceList(LocalError):
     """The device list is invalid. The message gives each error with its line."""
 
 
-def read_device_list(data: bytes, zones: Sequence[str]) -> list[DeviceAssignment]:
+def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_note) -> list[DeviceAssignment]:
     """Return the assignments in file order, or raise :class:`BadDeviceList`. `zones` are the venue's zone names."""
     try:
-        sheet = read_sheet(data, COLUMNS, _REQUIRED)
+        sheet = read_sheet(data, COLUMNS, _REQUIRED, note=note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     problems: list[str] = []

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias
 from mesh.core.currency import BadAmount, Currency
 from mesh.errors import LocalError
 from mesh.limits import PRICE_HOURS_MAX, PRODUCT_NAME_CHARS_MAX, PRODUCTS_MAX
-from mesh.spreadsheets.sheet import BadSheet, Sheet, format_problems, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, Note, Sheet, format_problems, ignore_note, read_sheet
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
 _RATE: Final = re.compile(r"([0-9]{1,2})(?:[.,]([0-9]{1,2}))?\s*%?")
@@ -52,10 +52,12 @@ TaxRules: TypeAlias = Callable[[Sequence["PriceRow"]], Iterable[tuple[str, str]]
 """A country's validator, yielding (product name, problem). An empty name refers to the whole list."""
 
 
-def read_prices(data: bytes, currency: Currency, rules: TaxRules = lambda prices: ()) -> list[PriceRow]:
+def read_prices(
+    data: bytes, currency: Currency, rules: TaxRules = lambda prices: (), *, note: Note = ignore_note
+) -> list[PriceRow]:
     """Return the products in file order, followed by generated deposit products, or raise :class:`BadPrices`."""
     try:
-        sheet = read_sheet(data, COLUMNS, COLUMNS[:2])
+        sheet = read_sheet(data, COLUMNS, COLUMNS[:2], note=note)
         hours = _time_columns(sheet)
     except BadSheet as error:
         raise _list_error(str(error)) from error

@@ -9,9 +9,9 @@ from __future__ import annotations
 import csv
 import difflib
 import io
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.device_name import plain_name
 from mesh.core.text import decode_text
@@ -23,6 +23,14 @@ _LINES_ABOVE_MAX: Final = 20
 """Rows allowed above the header, for titles, dates and `sep=;`."""
 _MISSPELT: Final = 0.75
 """Similarity from which an unknown heading is reported as a typo: `zoen` for `zone`, but not `phone`."""
+
+
+Note: TypeAlias = Callable[[str], None]
+"""Receives one complete sentence for each thing that a parser assumed or did not use."""
+
+
+def ignore_note(sentence: str) -> None:
+    """Discard a note."""
 
 
 class BadSheet(LocalError):
@@ -62,7 +70,7 @@ class _Table:
     named: int
 
 
-def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str]) -> Sheet:
+def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str], *, note: Note = ignore_note) -> Sheet:
     """Read a list with these columns, or raise :class:`BadSheet`."""
     try:
         text = decode_text(data)
@@ -72,6 +80,9 @@ def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str]) -> Sh
     index, header = table.rows[table.header]
     rows = [(line, cells) for line, cells in table.rows[table.header + 1 :] if _trimmed(cells)]
     columns = _columns(index, header, known, required)
+    for position, heading in enumerate(header):
+        if heading.strip() and position not in columns.values():
+            note(f"Column {plain_name(heading)!r} is not used.")
     return Sheet(columns, index, len(_trimmed(header)), rows, tuple(map(_column, header)))
 
 

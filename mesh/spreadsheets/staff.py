@@ -10,7 +10,7 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
-from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
 
 COLUMNS: Final = ("name", "pin")
 PIN_DIGITS_MIN: Final = 4
@@ -29,10 +29,10 @@ class StaffRow:
     pin: str
 
 
-def read_staff(data: bytes) -> list[StaffRow]:
+def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
     """Return the cashiers in file order, or raise :class:`BadStaffList`."""
     try:
-        sheet = read_sheet(data, COLUMNS, COLUMNS[:1])
+        sheet = read_sheet(data, COLUMNS, COLUMNS[:1], note=note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     problems: list[str] = []

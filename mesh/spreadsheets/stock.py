@@ -13,7 +13,7 @@ from typing import Final
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.errors import LocalError
 from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
-from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
 
 COLUMNS: Final = ("bar", "product", "number")
 _NUMBER: Final = re.compile(r"([+\-\u2212]?)\s*([0-9]{1,9})")
@@ -23,13 +23,15 @@ class BadStock(LocalError):
     """The delivery list is invalid. The message gives each error with its line."""
 
 
-def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) -> dict[tuple[str, int], int]:
+def read_stock(
+    data: bytes, products: Mapping[str, int], bars: Sequence[str], *, note: Note = ignore_note
+) -> dict[tuple[str, int], int]:
     """Return quantities by (bar, product number), or raise :class:`BadStock`.
 
     `products` maps product names to numbers, and `bars` are the names of enrolled devices.
     """
     try:
-        sheet = read_sheet(data, COLUMNS, COLUMNS)
+        sheet = read_sheet(data, COLUMNS, COLUMNS, note=note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     numbers = {name.casefold(): number for name, number in products.items()}
