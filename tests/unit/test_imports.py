@@ -102,7 +102,7 @@ ROWS: Final = (
     ),
     Row(
         ("mesh.spreadsheets",),
-        only=("mesh.spreadsheets", "mesh.core", *FOUNDATION),
+        only=("mesh.spreadsheets", "mesh.core", *FOUNDATION, "python_calamine"),
         reason="parsing a list needs no device",
     ),
     Row(
