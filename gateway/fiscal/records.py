@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import tzinfo
 from enum import Enum, IntEnum
+from itertools import compress
 from typing import Final
 
 from gateway.fiscal.formats import JsonObject, document_number, format_timestamp, sanitise_text
@@ -206,25 +207,28 @@ def _refund_operation(order: Order, original: Order) -> RecordOperation:
 
 
 def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | None) -> list[NamedLine]:
-    lines = order.lines if order.catalogue else _apply_open_product(order.lines, prices)
     if order.catalogue and (prices is None or prices.digest != order.catalogue):
         raise NoPriceList(f"price list {order.catalogue.hex()[:8]} has not arrived yet; its sales stay queued")
+    lines = _apply_open_product(order, prices)
     numbers = range(1, len(lines) + 1) if original is None else _original_line_numbers(order, original.order)
     return [NamedLine(line, _line_text(line, prices), number) for line, number in zip(lines, numbers, strict=True)]
 
 
-def _apply_open_product(lines: Sequence[OrderLine], prices: Catalogue | None) -> list[OrderLine]:
+def _apply_open_product(order: Order, prices: Catalogue | None) -> Sequence[OrderLine]:
     """Assign `OPEN_PRODUCT` and its VAT to manually entered amounts that a register stored without VAT."""
     product = None if prices is None else open_product(prices)
+    is_open = [line.kind is LineKind.GOODS and not line.product for line in order.lines]
+    if order.catalogue and (product is None or not any(is_open)):
+        return order.lines  # The sale names its list, so waiting for another one would not help.
     if product is None:
         raise NoPriceList(
             f"an amount was entered manually, but the price list has no product {OPEN_PRODUCT!r} to supply its VAT "
             "rate. The sale stays queued until such a list is published"
         )
-    nets = net_amounts([(line.gross_minor, product.rate) for line in lines])
+    nets = iter(net_amounts([(line.gross_minor, product.rate) for line in compress(order.lines, is_open)]))
     return [
-        replace(line, product=product.number, rate=product.rate, net_minor=net)
-        for line, net in zip(lines, nets, strict=True)
+        replace(line, product=product.number, rate=product.rate, net_minor=next(nets)) if needs_vat else line
+        for line, needs_vat in zip(order.lines, is_open, strict=True)
     ]
 
 

@@ -1,7 +1,7 @@
 """Parsing and pricing of the `order` command.
 
-Staff type ``order 2 beer, fries, 3 cup back``. The list may also contain ``away`` (takeaway), ``tip 1.00`` and a
-discount reason: ``staff``, ``gift``, ``artist`` or ``spilled``.
+Staff type ``order 2 beer, fries, 3 cup back``. The list may also contain open amounts (``amount 3.50``), ``away``
+(takeaway), ``tip 1.00`` and a discount reason: ``staff``, ``gift``, ``artist`` or ``spilled``.
 
 The page sends ``order @1f0c~1079 2 #1, 3 #9 back``: the id of its price list, the minute of the day at which the order
 was started, and product numbers. The guest therefore pays the prices that the screen showed.
@@ -22,13 +22,15 @@ from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
 from mesh.messages import _, message_of
 from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.register.open_product import open_product
+from mesh.views.register.open_product import OPEN_PRODUCT, open_product
 from mesh.views.register.vat import net_amounts
 from reader.orders.order import summarise
 
 QUANTITY_MAX: Final = 999
 _ITEM: Final = re.compile(r"(?:([0-9]{1,3})\s*[x*]?\s+)?(.+?)( back)?")
 _TIP: Final = re.compile(r"tip\s+(.+)")
+_AMOUNT: Final = re.compile(r"(?:([1-9][0-9]{0,2})\s*[x*]?\s+)?amount\s+(.+)")
+_NO_PRODUCT: Final = Product(0, "", "", 0, None)
 _REASONS: Final[Mapping[str, DiscountReason]] = {reason.name.lower(): reason for reason in DiscountReason if reason}
 
 
@@ -45,6 +47,8 @@ class PricedOrder:
     reason: DiscountReason = DiscountReason.NONE
     tip_minor: int = 0
     minute: int = 0
+    amounts: tuple[tuple[Product, int], ...] = ()
+    """Open amounts, each as a product that costs the amount and is named after it."""
 
     @property
     def total_minor(self) -> int:
@@ -60,13 +64,18 @@ class PricedOrder:
     @property
     def summary(self) -> str:
         served = [f"{quantity} {product.name}" for product, quantity in self.items]
+        if self.items or self.returned_cups:
+            served += [f"{quantity} x {product.name}" for product, quantity in self.amounts]
         return summarise(served, [(quantity, product.name) for product, quantity in self.returned_cups])
 
     def to_order(self, begun_ms: int, cashier: int = 0) -> Order:
         return Order(self.catalogue, cashier, TAKEAWAY if self.is_away else ON_SITE, begun_ms, self._lines())
 
     def _lines(self) -> tuple[OrderLine, ...]:
-        lines = [self._goods(product, quantity) for product, quantity in self.items]
+        units = Counter[OrderLine]()  # Equal units share a line, because a refund could not tell them apart.
+        for product, quantity in (*self.items, *self.amounts):
+            units[self._unit(product)] += quantity
+        lines = [_multiply(unit, quantity) for unit, quantity in units.items()]
         lines += [_deposit(LineKind.CUP_OUT, product, quantity) for product, quantity in self.cups]
         lines += [_deposit(LineKind.CUP_BACK, product, -quantity) for product, quantity in self.returned_cups]
         if self.tip_minor:
@@ -74,7 +83,7 @@ class PricedOrder:
         nets = net_amounts([(line.gross_minor, line.rate) for line in lines])
         return tuple(replace(line, net_minor=net) for line, net in zip(lines, nets, strict=True))
 
-    def _goods(self, product: Product, quantity: int) -> OrderLine:
+    def _unit(self, product: Product) -> OrderLine:
         price = product.price_at(self.minute)
         charged = price
         if self.reason is DiscountReason.STAFF:
@@ -82,10 +91,13 @@ class PricedOrder:
         elif self.reason:
             charged = 0
         rate = product.away_rate if self.is_away and product.away_rate is not None else product.rate
-        discount, reason = (price - charged) * quantity, self.reason if charged < price else DiscountReason.NONE
-        return OrderLine(
-            LineKind.GOODS, product.number, quantity, price, discount, reason, rate, charged * quantity, None
-        )
+        reason = self.reason if charged < price else DiscountReason.NONE
+        return OrderLine(LineKind.GOODS, product.number, 1, price, price - charged, reason, rate, charged, None)
+
+
+def _multiply(unit: OrderLine, quantity: int) -> OrderLine:
+    discount, gross = unit.discount_minor * quantity, unit.gross_minor * quantity
+    return replace(unit, quantity=quantity, discount_minor=discount, gross_minor=gross)
 
 
 def _deposit(kind: LineKind, product: Product, quantity: int) -> OrderLine:
@@ -94,29 +106,54 @@ def _deposit(kind: LineKind, product: Product, quantity: int) -> OrderLine:
 
 
 def parse_order(
-    typed: str, catalogues: CatalogueView, currency: Currency | None = None, minute: int = 0
+    typed: str, catalogues: CatalogueView, currency: Currency | None = None, minute: int = 0, *, is_fiscal: bool = False
 ) -> PricedOrder:
-    """Price the arguments of `order` at this minute of the day. Raise `LocalError` if they are invalid."""
+    """Price the arguments of `order` at this minute of the day. Raise `LocalError` if they are invalid.
+
+    A fiscal venue sells open amounts as the open product, which gives them VAT.
+    """
     header, rest = typed.partition(" ")[::2] if typed.startswith("@") else ("", typed)
     catalogue_id, start_minute = header.removeprefix("@").partition("~")[::2]
     if start_minute.isdecimal() and int(start_minute) < DAY_MINUTES:
         minute = int(start_minute)
     catalogue = catalogues.named(catalogue_id) if header else catalogues.current()
-    if catalogue is None:
+    parts = [part.strip() for part in rest.split(",") if part.strip()]
+    if catalogue is None and not (parts and all(map(_AMOUNT.fullmatch, parts))):
         raise LocalError(_("there is no price list here: type sale and an amount"))
-    return _price_items([part.strip() for part in rest.split(",") if part.strip()], catalogue, currency, minute)
+    return _price_items(parts, catalogue or Catalogue(()), currency, minute, is_fiscal=is_fiscal)
 
 
 def price_open_amount(amount_minor: int, catalogue: Catalogue | None) -> PricedOrder | None:
     """Price a typed amount as one unit of the open product, which gives it VAT. Return None if there is none."""
     if catalogue is None or (product := open_product(catalogue)) is None:
         return None
-    return PricedOrder(catalogue.digest, ((replace(product, price_minor=amount_minor, hours=()), 1),))
+    return PricedOrder(catalogue.digest, ((_at_price(product, amount_minor, product.name), 1),))
 
 
-def _price_items(parts: list[str], catalogue: Catalogue, currency: Currency | None, minute: int) -> PricedOrder:
+def _at_price(product: Product, amount_minor: int, name: str) -> Product:
+    return replace(product, name=name, price_minor=amount_minor, staff_minor=None, hours=())
+
+
+def _with_amounts(
+    order: PricedOrder, amounts: Counter[int], catalogue: Catalogue, currency: Currency, *, is_fiscal: bool
+) -> PricedOrder:
+    """Add open amounts, given as a quantity for each amount."""
+    product = open_product(catalogue) if is_fiscal else None
+    if product is None and not (order.items or order.cups or order.returned_cups or order.tip_minor):
+        order = replace(order, catalogue=b"")  # As for `sale`: the fiscal agent takes the VAT from any suitable list.
+    elif product is None and is_fiscal:
+        text = _("the price list has no product {name} to give an amount its VAT: ring the amount up by itself")
+        raise LocalError(text.format(name=repr(OPEN_PRODUCT)))
+    priced = (_at_price(product or _NO_PRODUCT, amount, currency.format(amount)) for amount in amounts)
+    return replace(order, amounts=tuple(zip(priced, amounts.values(), strict=True)))
+
+
+def _price_items(
+    parts: list[str], catalogue: Catalogue, currency: Currency | None, minute: int, *, is_fiscal: bool
+) -> PricedOrder:
     ordered, returns, tip, reason, is_away = Counter[int](), Counter[int](), 0, DiscountReason.NONE, False
     deposits = {product.number for product in catalogue.deposits}
+    amounts = Counter[int]()
     for text in parts:
         if text in _REASONS and not _is_product_name(text, catalogue):
             reason = _REASONS[text]
@@ -124,6 +161,10 @@ def _price_items(parts: list[str], catalogue: Catalogue, currency: Currency | No
             is_away = True
         elif currency is not None and (match := _TIP.fullmatch(text)) is not None:
             tip = _parse_tip(match[1], currency)
+        elif currency is not None and (match := _AMOUNT.fullmatch(text)) and not _is_product_name(text, catalogue):
+            if not (amount := currency.parse(match[2])):
+                raise LocalError(_("the amount must be more than zero"))
+            amounts[amount] += int(match[1] or 1)
         else:
             match = _ITEM.fullmatch(text)
             assert match is not None, "the pattern matches any non-empty text"
@@ -142,10 +183,12 @@ def _price_items(parts: list[str], catalogue: Catalogue, currency: Currency | No
     goods = Counter({number: quantity for number, quantity in ordered.items() if number not in deposits})
     items, issued, returned = (_in_catalogue_order(catalogue, counts) for counts in (goods, cups, returns))
     priced = PricedOrder(catalogue.digest, items, issued, returned, is_away, reason, tip, minute)
-    if not (items or issued or returned):
+    if amounts and currency is not None:
+        priced = _with_amounts(priced, amounts, catalogue, currency, is_fiscal=is_fiscal)
+    if not (items or issued or returned or amounts):
         raise LocalError(_("say what is ordered, like: order 2 beer, fries"))
-    largest = max((ordered | returns).values())
-    if len(items) + len(issued) + len(returned) >= SALE_LINES_MAX or largest > QUANTITY_MAX:
+    largest = max(*(ordered | returns).values(), *amounts.values(), 0)
+    if len(items) + len(issued) + len(returned) + len(amounts) >= SALE_LINES_MAX or largest > QUANTITY_MAX:
         raise LocalError(_("that is too much for one order: ring it up in two"))
     if priced.largest_minor > AMOUNT_MINOR_MAX:
         raise LocalError(_("that is too much money for one order: ring it up in two"))

@@ -225,7 +225,7 @@ class Register:
         sale, runtime = (await self._issuer.find_sale(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
-        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms())
+        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms(), self._currency())
         return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))
 
 

@@ -12,10 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, OrderLine, SaleBody, Tender
+from mesh.entries.sale import DiscountReason, LineKind, OrderLine, SaleBody, Tender
 from mesh.entries.tap_body import TapBody
 from mesh.messages import _
+from mesh.views.register.open_product import OPEN_PRODUCT
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.refunds import plan_refund, splits_token
 from reader.payments.table import HANDLERS
@@ -34,6 +36,7 @@ class RefundRequest:
     nonce: bytes
     cashier: int
     begun_ms: int
+    currency: Currency
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +46,12 @@ class _OpenLine:
     line: OrderLine
     name: str
     units: int
+
+    @property
+    def is_open_amount(self) -> bool:
+        line = self.line
+        has_open_product = not line.product or self.name.casefold() == OPEN_PRODUCT.casefold()
+        return line.kind is LineKind.GOODS and has_open_product and line.reason != DiscountReason.STAFF
 
     def share(self, units: int) -> OrderLine:
         """Return the part of the line for the next `units`. Successive shares sum exactly to the line."""
@@ -88,14 +97,14 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
 
 
 def _open_lines(sale: SaleBody, refunds: Sequence[SaleBody], name_of: Callable[[OrderLine], str]) -> list[_OpenLine]:
-    refunded = Counter[tuple[LineKind, int, int]]()
+    refunded = Counter[tuple[LineKind, int, int, int]]()
     for refund in refunds:
         for line in refund.order.lines:
-            refunded[line.kind, line.product, line.unit_minor] += abs(line.quantity)
+            refunded[line.kind, line.product, line.unit_minor, line.reason] += abs(line.quantity)
     lines = []
     for line in sale.order.lines:
         name = (name_of(line) or "amount") + (" back" if line.kind is LineKind.CUP_BACK else "")
-        if (units := abs(line.quantity) - refunded[line.kind, line.product, line.unit_minor]) > 0:
+        if (units := abs(line.quantity) - refunded[line.kind, line.product, line.unit_minor, line.reason]) > 0:
             lines.append(_OpenLine(line, name, units))
     return lines
 
@@ -106,7 +115,7 @@ def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_Open
     for part in [part.strip() for part in request.selection.split(",") if part.strip()] or [request.selection]:
         match = _QUANTITY_AND_NAME.fullmatch(part)
         assert match is not None, "the pattern matches any non-empty text"
-        matches, name = _find_lines(lines, match[2].casefold()), repr(match[2])
+        matches, name = _find_lines(lines, match[2].casefold(), request.currency), repr(match[2])
         if len(matches) != 1:
             text = _("{name} is not one line of receipt {number}. Nothing was changed")
             raise RegisterError(text.format(name=name, number=request.receipt_id))
@@ -119,11 +128,15 @@ def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_Open
     return chosen
 
 
-def _find_lines(lines: Sequence[_OpenLine], text: str) -> list[_OpenLine]:
+def _find_lines(lines: Sequence[_OpenLine], text: str, currency: Currency) -> list[_OpenLine]:
     """Match by the whole name, or else by a part of it. `#17` is product 17, unless it was a returned deposit."""
     if text.startswith("#"):
         return [item for item in lines if text == f"#{item.line.product}" and item.line.quantity > 0]
     exact = [item for item in lines if text == item.name.casefold()]
+    if not exact and text.startswith("amount "):
+        amount_minor = currency.parse(text.removeprefix("amount "))
+        amounts = [item for item in lines if item.is_open_amount]
+        return [item for item in amounts if item.line.unit_minor == amount_minor]
     return exact or [item for item in lines if text in item.name.casefold()]
 
 

@@ -49,14 +49,16 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
 }
 
 
-def parse_command(line: str, currency: Currency, prices: CatalogueView | None = None, minute: int = 0) -> Command:
+def parse_command(
+    line: str, currency: Currency, prices: CatalogueView | None = None, minute: int = 0, *, is_fiscal: bool = False
+) -> Command:
     """Parse a line entered at this minute of the day. Raise `LocalError` if it is invalid."""
     normalised = normalise_command(line)
     if normalised in _FIXED_COMMANDS:
         return _FIXED_COMMANDS[normalised]
     match normalised.split():
         case ["order", *words] if prices is not None:
-            products = parse_order(" ".join(words), prices, currency, minute)
+            products = parse_order(" ".join(words), prices, currency, minute, is_fiscal=is_fiscal)
             return NewOrder(Operation.SALE, products.total_minor, products=products)
         case ["sale" | "refund" as word, *amount]:
             return NewOrder(Operation[word.upper()], _parse_amount(amount, currency))

@@ -102,7 +102,8 @@ class StaffInput:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
         try:
             order = await parse_account_command(normalise_command(line), device, last, sighted)
-            return order or parse_command(line, self._lines.currency, device.views.catalogue, minute_now())
+            currency, prices = self._lines.currency, device.views.catalogue
+            return order or parse_command(line, currency, prices, minute_now(), is_fiscal=self._is_fiscal)
         except LocalError as error:
             return InvalidCommand(message_of(error))
 

@@ -226,6 +226,13 @@ def test_manual_amount_is_declared_as_the_open_product():
         records_of(entry, sale, DECLARED, None)
 
 
+def test_manual_amount_beside_products_is_declared_as_the_open_product():
+    sale = sold((LineKind.GOODS, 2, 1, 435, 1000), (LineKind.GOODS, 0, 1, 650, None), (LineKind.TIP, 0, 1, 100, None))
+    entries = [entry["data"] for entry in records(sale)[1].body["entries"]]
+    assert [entry["vat"].get("percentage") for entry in entries] == ["10", "20", None]
+    assert (entries[1]["text"], entries[1]["vat"]["exclusive"]) == ("Bar", "5.42")
+
+
 def test_a_sale_waits_for_the_price_list_that_it_names():
     sale = sold(*BEERS)
     entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")

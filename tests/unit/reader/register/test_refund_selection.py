@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
 from mesh.entries.catalogue import Product
 from mesh.entries.payment_methods import PaymentMethod
@@ -33,7 +34,7 @@ def sold(priced: PricedOrder, *tenders: Tender) -> SaleHistory:
 
 
 def back(history: SaleHistory, selection: str = "") -> CheckoutOrder:
-    request = RefundRequest("1", selection, bytes([len(history.refunds) + 1]) * 16, 2, 5000)
+    request = RefundRequest("1", selection, bytes([len(history.refunds) + 1]) * 16, 2, 5000, Currency("EUR", 2))
     return build_refund(history, request, lambda line: NAMES.get(line.product, ""))
 
 
