@@ -22,14 +22,21 @@ export class Grid {
     this.layOut();
   }
 
+  firstPage() {
+    if (!this.page) return;
+    this.page = 0;
+    this.layOut();
+  }
+
   layOut() {
     const { clientWidth: wide, clientHeight: high } = this.element, quantity = this.items.length;
     if (!wide || !high) return;
     const rem = parseFloat(getComputedStyle(document.documentElement).fontSize), gap = rem / 2;
     const fit = (space, size) => Math.max(1, Math.floor((space + gap) / (size * rem + gap)));
-    const columns = Math.min(fit(wide, this.wide ? 2 * KEY_WIDE : KEY_WIDE), quantity > FAVOURITES ? 8 : COLUMNS_FEW);
+    let columns = Math.min(fit(wide, this.wide ? 2 * KEY_WIDE : KEY_WIDE), quantity > FAVOURITES ? 8 : COLUMNS_FEW);
     // The twelve favourites always fit on one page, with lower buttons if necessary.
     const rowsMax = fit(high, quantity > FAVOURITES || columns * fit(high, KEY_HIGH) >= quantity ? KEY_HIGH : KEY_LOW);
+    if (columns * rowsMax === 1 && quantity > 1) columns = 2; // A page needs room for one item beside "Next".
     const room = columns * rowsMax, pages = quantity > room ? Math.ceil(quantity / (room - 1)) : 1;
     this.page %= pages;
     const from = pages > 1 ? this.page * (room - 1) : 0, shown = this.items.slice(from, pages > 1 ? from + room - 1 : undefined);
@@ -82,7 +89,7 @@ function key(item, { wide, high, rem }) {
 // per character; otherwise a word that barely fits would break in the middle.
 function linesOf(name, wide) {
   let lines = 1, left = wide;
-  for (const word of name.split(/(?<=[\s-])/)) {
+  for (const word of name.match(/[^\s-]*[\s-]|[^\s-]+/g) ?? []) {
     const width = em(word) + ROUNDED * word.length;
     if (width > wide) return Infinity;
     if (width > left) {
