@@ -103,6 +103,10 @@ class Register:
         """True if the venue has a staff list and nobody on it is signed in."""
         return self._device.views.staff.current() is not None and not self.cashier_name
 
+    async def expected_cash(self) -> int:
+        """Return the cash that should be in the drawer now, in minor units."""
+        return (await self.drawer.day()).expected_minor
+
     def handles(self, line: str) -> bool:
         return _REGISTER_COMMAND.match(line) is not None
 
