@@ -16,7 +16,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.web.pages import STYLESHEET
+from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import Choice, Light, Panel, ScreenState
 from reader.display.translation import ENGLISH, Translator
 from reader.screen.page_protocol import (
@@ -54,7 +54,9 @@ class _Files(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
-        package, name = ("mesh.web", STYLESHEET[path]) if path in STYLESHEET else ("reader.screen", FILES.get(path, ""))
+        package, name = (
+            ("mesh.web", SHARED_FILES[path]) if path in SHARED_FILES else ("reader.screen", FILES.get(path, ""))
+        )
         if path == CATALOGUE_PATH:
             name, body = path, encode_catalogue(self.texts)
         elif name:

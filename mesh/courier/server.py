@@ -45,7 +45,7 @@ from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
-from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
+from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from mesh.web.server import serve_client
 
 FILES: Final = {"/": "phone.html"} | {
@@ -98,7 +98,7 @@ class PhoneServer:
     def __init__(self, program: Program) -> None:
         self._program, self._device = program, program.device
         self.chunks = ChunkSource(program.device)
-        self._files = load_files(__package__, FILES) | load_files("mesh.web", STYLESHEET)
+        self._files = load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES)
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
         device = program.device
         self._keyring = Keyring(

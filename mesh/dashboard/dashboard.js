@@ -111,9 +111,11 @@ function showFreshness() {
 // --- Polling ---
 
 async function poll() {
+  const request = new AbortController(); // Safari has AbortSignal's own timeout only since version 16.
+  setTimeout(() => request.abort(), TIMEOUT_MS);
   const response = await fetch(`report?have=${encodeURIComponent(report?.version ?? "")}`, {
     headers: { authorization: `Bearer ${encodeURIComponent(token)}` },
-    signal: AbortSignal.timeout(TIMEOUT_MS),
+    signal: request.signal,
   });
   element("login").hidden = response.status !== 403;
   if (response.status === 403) {

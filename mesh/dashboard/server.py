@@ -32,7 +32,7 @@ from mesh.shell.system.output import Json
 from mesh.web.access import is_same_token, load_or_create_token
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
-from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
+from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from mesh.web.server import serve_client
 from mesh.web.tls import self_signed_context
 
@@ -92,7 +92,7 @@ def _parse_ip(host: str) -> IPv4Address | IPv6Address | None:
 class DashboardServer:
     def __init__(self, endpoint: DashboardEndpoint, feed: ReportFeed) -> None:
         self._endpoint, self._feed = endpoint, feed
-        self._files = load_files(__package__, FILES) | load_files("mesh.web", STYLESHEET)
+        self._files = load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES)
 
     async def run(self) -> None:
         """Serve until cancelled."""

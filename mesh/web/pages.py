@@ -26,8 +26,8 @@ PAGE_HEADERS: Final[Mapping[str, str]] = {
 _CONTENT_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 
 
-STYLESHEET: Final = {"/look.css": "look.css"}
-"""The stylesheet of all pages, for ``load_files("mesh.web", STYLESHEET)``."""
+SHARED_FILES: Final = {"/look.css": "look.css", "/container_units.js": "container_units.js"}
+"""The files that all pages share, for ``load_files("mesh.web", SHARED_FILES)``."""
 
 
 def load_files(package: str, names: Mapping[str, str]) -> dict[str, Response]:

@@ -355,10 +355,6 @@ class App {
   }
 }
 
-// The screen stays on.
-const stayOn = () => navigator.wakeLock?.request("screen").catch(() => undefined);
-document.addEventListener("visibilitychange", () => { if (!document.hidden) stayOn(); });
-stayOn();
 addEventListener("contextmenu", (event) => event.preventDefault()); // A long press opens no menu.
 
 query(".test").textContent = TEXTS.isTest;

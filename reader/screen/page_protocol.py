@@ -32,7 +32,7 @@ from mesh.entries.catalogue import Catalogue
 from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
 from mesh.web.http import Request
-from mesh.web.pages import STYLESHEET
+from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import ScreenState
 from reader.display.translation import Translator
 from reader.payments.table import HANDLERS_BY_COMMAND
@@ -48,7 +48,7 @@ CATALOGUE_PATH: Final = "/catalogue.js"
 KEY_HEADER: Final = "x-tapmesh-key"
 """Other origins cannot send this header, because the server never approves a CORS preflight."""
 FAVOURITES: Final = 12
-SCRIPTS: Final = ("card", "desk", "grid", "menus", "order", "page", "sell", "sound", "texts", "wire")
+SCRIPTS: Final = ("card", "desk", "grid", "menus", "order", "page", "sell", "sound", "texts", "wake_lock", "wire")
 FILES: Final = {
     "/": "page.html",
     "/card.css": "card.css",
@@ -75,7 +75,7 @@ def check_request(request: Request, hosts: Collection[str], scheme: str = "http"
     if request.method != "GET" and (request.method, request.path) != ("POST", TABLETS_PATH):
         return RequestRejection(405, "this method is not allowed")
     if request.path != LIVE_PATH:
-        known = {*FILES, *STYLESHEET, *JSON_PATHS, CATALOGUE_PATH}
+        known = {*FILES, *SHARED_FILES, *JSON_PATHS, CATALOGUE_PATH}
         return None if request.path in known else RequestRejection(404, "there is no such page")
     if request.headers.get("upgrade", "").lower() != "websocket":
         return RequestRejection(426, "WebSocket upgrade required")

@@ -33,7 +33,7 @@ from mesh.shell.system.output import log_to_stderr
 from mesh.web.access import is_same_token, load_or_create_token
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, ProtocolSwitch, Request, Response, serve_connection
-from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
+from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from reader.display.translation import ENGLISH, Translator
 from reader.screen import page_protocol
 from reader.screen.live import LiveScreen
@@ -145,7 +145,7 @@ class PageServer:
         self._live, self._submit, self._endpoint = live, submit, endpoint
         self._unauthenticated = ConnectionLimit(limits.SCREEN_UNAUTHENTICATED_MAX)
         self._viewers: deque[_Viewer] = deque()
-        self._files = load_files(__package__, page_protocol.FILES) | load_files("mesh.web", STYLESHEET)
+        self._files = load_files(__package__, page_protocol.FILES) | load_files("mesh.web", SHARED_FILES)
         catalogue = replace(self._files["/texts.js"], body=page_protocol.encode_catalogue(texts))
         self._files[page_protocol.CATALOGUE_PATH] = catalogue
         self._translate = texts.translate

@@ -28,6 +28,7 @@ export function play(name) {
 export function watchSound(changed) {
   const tell = () => changed(audio.state !== "running");
   audio.addEventListener("statechange", tell);
-  for (const event of ["pointerup", "keydown"]) addEventListener(event, () => audio.resume());
+  const resume = () => audio.resume().catch(tell); // WebKit rejects this on a device without audio output.
+  for (const event of ["pointerup", "keydown"]) addEventListener(event, resume);
   setTimeout(tell, 300);
 }

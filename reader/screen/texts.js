@@ -24,6 +24,8 @@ export const TEXTS = {
   oneLess: _("One less"),
   balance: { time: _("Time"), where: _("Where"), left: _("Left") },
 
+  autoLock: _("This browser cannot keep the screen on. Turn auto-lock off in the device's settings. On an iPad or iPhone: Settings, Display & Brightness, Auto-Lock, Never."),
+
   // Status line
   noNetwork: _("No network"),
   isTest: _("TEST"),
