@@ -112,6 +112,22 @@ class Panel:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckoutStatus:
+    """The payment in progress, as far as one screen needs to know it besides the panel."""
+
+    is_own: bool = True
+    """False if the panel is about another screen's order."""
+    open_order: bytes = b""
+    """The id of the order that awaits payment (:mod:`reader.orders.order_id`)."""
+    paid_order: bytes = b""
+    """The id of the order that the panel reports as paid."""
+    cash_due_minor: int | None = None
+    """The amount due in cash, negative if the guest gets it. None if cash cannot settle the order."""
+    change_minor: int | None = None
+    """The change of this screen's latest payment. None if it has taken none since the reader started."""
+
+
+@dataclass(frozen=True, slots=True)
 class ScreenState:
     number: int
     """Sequence number. A page's command is valid only for the number that it was displaying."""
@@ -125,3 +141,4 @@ class ScreenState:
     """Remaining display time, or None for a steady panel."""
     backlog: Backlog | None = None
     """The progress of catching up, while this device is far behind."""
+    checkout: CheckoutStatus = CheckoutStatus()

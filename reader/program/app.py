@@ -39,13 +39,14 @@ from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.screen.command_parser import help_rows, normalise_command
 from reader.screen.dates import StatementTimes
-from reader.screen.displays import DisplayGroup, LineDisplay, TouchQueue
+from reader.screen.displays import DisplayGroup, LineDisplay
 from reader.screen.live import LiveScreen
 from reader.screen.page_info import PageInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.staff_input import StaffInput
 from reader.screen.tablets import open_tablets
 from reader.screen.terminal_view import TerminalView
+from reader.screen.touch_queue import TouchQueue
 from reader.tap.commands import Command
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.machine import TapState
@@ -157,7 +158,7 @@ class _ReaderApp:
             device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
         )
         self._input = StaffInput(
-            device, register, self._console, self.displays, commands, offered, fiscal, self._closer.close
+            device, register, self._console, self._live, commands, offered, fiscal, self._closer.close
         )
 
     def _obstacle(self) -> str | None:
@@ -170,7 +171,7 @@ class _ReaderApp:
 
     async def start_screens(self, nursery: trio.Nursery, screens: ScreenOptions) -> None:
         if screens.page_port is not None:
-            touches = TouchQueue(self.displays)
+            touches = TouchQueue(self._live)
             info = PageInfo(
                 self._program.device,
                 self._equipment.register,
@@ -249,13 +250,14 @@ async def _open_page_servers(
         tablets = await open_tablets(
             directory, screens.tablets, program.device.certificate.name, program.network.report
         )
-        servers.append(PageServer(live, touches.put, tablets, info, texts=screens.texts))
+        servers.append(PageServer(live, touches, tablets, info, texts=screens.texts))
         tablets.on_unpaired = servers[0].disconnect_tablet
     endpoint = await open_loopback_endpoint(directory, screens.page_port)
     await info.rank_products()
+    live.paid_orders.add(await info.paid_orders())
     program.emit("screen", f"SCREEN {endpoint.address}", address=endpoint.address, port=endpoint.port)
     screens.opened(endpoint.address)
-    return [*servers, PageServer(live, touches.put, endpoint, info, tablets, screens.texts)]
+    return [*servers, PageServer(live, touches, endpoint, info, tablets, screens.texts)]
 
 
 async def _shut_down(program: Program, machine: TapState) -> None:

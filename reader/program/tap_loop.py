@@ -25,6 +25,7 @@ from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
 from reader.card import BLANK_SLOT, card_id
 from reader.chips.profile import Antenna, ChipIdentity, ChipLost, ChipProfile, ChipRefused, WristbandContext
 from reader.orders.intent import Basket, new_basket, next_basket
+from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
@@ -132,7 +133,7 @@ class TapLoop:
     async def _handle_command(self, command: Command) -> None:
         match command:
             case NewOrder():
-                await self._arm(self._new_order(command))
+                await self._arm(self._new_order(command), command.amends)
             case Barrier(reached=reached):
                 reached.set()
             case BankCardResult(result=result, request=request):
@@ -150,17 +151,17 @@ class TapLoop:
             case _:
                 await self._dispatch(command)
 
-    async def _arm(self, basket: Basket) -> None:
+    async def _arm(self, basket: Basket, amends: bytes = b"") -> None:
         """Arm an order. The wristband that paid the previous one must leave first, unless the order is bound to one."""
         self._handled_uid = None if basket.card else self._paid_uid
         self._prompt_due = self._handled_uid is not None and basket.refund_method is None
-        await self._dispatch(events.Arm(basket))
+        await self._dispatch(events.Arm(basket, amends))
 
     def _new_order(self, command: NewOrder) -> Basket:
         order = new_basket(
             command.operation,
             command.amount_minor,
-            self._runtime.random_bytes(NONCE_BYTES),
+            nonce_with_id(self._runtime.random_bytes(NONCE_BYTES), command.order_id),
             self._runtime.unix_ms(),
             about=command.about,
             card=command.card,

@@ -24,6 +24,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.display.translation import ENGLISH, Translator
 from reader.screen.live import LiveScreen
 from reader.screen.page_server import PageServer, open_loopback_endpoint
+from reader.screen.touch_queue import TouchQueue
 from reader.tap.machine import TapState
 from reader.tap.phases import Idle
 from reader.tap.venue_views import NO_CURRENCY
@@ -69,7 +70,8 @@ async def show_closed(
     endpoint = await open_loopback_endpoint(directory, port)
     output.emit("closed", f"CLOSED  {reason}", reason=reason, address=endpoint.address, port=endpoint.port)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(PageServer(live, live.show_rejection, endpoint, texts=texts).run)
+        # Nothing runs this queue: a closed reader takes no commands, and cannot know which orders were paid.
+        nursery.start_soon(PageServer(live, TouchQueue(live), endpoint, texts=texts).run)
         # After a failure while selling, restart promptly: the restart shows what became of the order.
         await trio.sleep(0 if progress.has_started else READ_S)
         while True:

@@ -1,15 +1,12 @@
-"""The display interface for staff, its console implementation, and the queue of commands from the page."""
+"""The display interface for staff, and its console implementation."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Final, Protocol
-
-import trio
+from collections.abc import Collection, Mapping
+from typing import Protocol
 
 from mesh.commands.node import emit_status
 from mesh.core.currency import Currency
-from mesh.messages import _
 from mesh.shell.service.program import Program
 from mesh.views.wristbands.number import wristband_number
 from reader.display import lines
@@ -21,8 +18,6 @@ from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Scree
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.venue_views import VenueViews
-
-TOUCHES_WAITING_MAX: Final = 16
 
 
 class StaffDisplay(Display, Protocol):
@@ -120,22 +115,3 @@ class LineDisplay:
     def on_painted(self, tap_id: bytes, at_us: int) -> None:
         """Emit the delay between printing a tap's result and the page painting it."""
         self._program.emit("painted", None, tap_id=tap_id.hex(), ms=round((at_us - self._shown_us) / 1000, 3))
-
-
-class TouchQueue:
-    """Bounded queue of commands from the page, which are handled one at a time."""
-
-    def __init__(self, displays: DisplayGroup) -> None:
-        self._displays = displays
-        self._send, self._receive = trio.open_memory_channel[str](TOUCHES_WAITING_MAX)
-
-    def put(self, command: str) -> None:
-        """Queue a command without blocking, or reject it if the queue is full."""
-        try:
-            self._send.send_nowait(command)
-        except trio.WouldBlock:
-            self._displays.show_rejection(_("the reader is busy, and did not take that: touch it again"))
-
-    async def run(self, handle: Callable[[str], Awaitable[None]]) -> None:
-        async for command in self._receive:
-            await handle(command)

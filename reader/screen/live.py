@@ -1,4 +1,8 @@
-"""The current screen state, shared by all viewers. A tap updates it without waiting for any of them."""
+"""The current screen state. A tap updates it without waiting for any viewer.
+
+All screens show the checkout, and are told whether its order is theirs. The reply to a register command, such as a
+report, appears only on the screen that asked for it.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +13,18 @@ from typing import Final
 import trio
 
 from mesh.core.currency import Currency
+from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
-from reader.display.panel_parts import Panel, ScreenState, Sound
+from reader.display.panel_parts import CheckoutStatus, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
 from reader.register.commands import RegisterReply
-from reader.tap.events import Amber, Balance, Screen, TapNotice
+from reader.screen.origin import CONSOLE
+from reader.screen.outcomes import Outcome, PaidOrders, open_order_id, paid_order_id
+from reader.tap.events import Amber, Balance, OrderSettled, Screen, TapNotice
 from reader.tap.machine import TapState
+from reader.tap.payment_flow import cash_due_minor
 
 REFRESH_S: Final = 1.0
 """The steady panel can change without an event, for example when the venue configuration arrives."""
@@ -56,6 +64,16 @@ class LiveScreen:
         self._now_us, self._painted = now_us, painted
         self._takes_wristbands, self._backlog = takes_wristbands, backlog
         self.number = 0
+        """The sequence number of the state that all screens share."""
+        self.operator = CONSOLE
+        """The screen that gave the checkout its latest command."""
+        self.paid_orders = PaidOrders()
+        self._latest_number = 0
+        self._replies: dict[str, tuple[int, _TransientPanel]] = {}
+        """By screen, the number and panel of a reply that is newer than the shared state."""
+        self._change_minor: dict[str, int] = {}
+        self._is_operators = False
+        self._paid_order = b""
         self._since_us = 0
         self._transient: _TransientPanel | None = None
         self._balance: Balance | None = None
@@ -75,16 +93,44 @@ class LiveScreen:
             panels.transient_panel(screen, self._currency()), panels.sound_for(screen), panels.decided_tap_id(screen)
         )
         self._balance = screen if isinstance(screen, Balance) else None
+        self._is_operators = not isinstance(screen, Balance)
+        self._paid_order = paid_order_id(screen)
+        if self._paid_order:
+            self._record_payment(screen)
+
+    def _record_payment(self, screen: Screen) -> None:
+        self.paid_orders.add([self._paid_order])
+        if self.operator == CONSOLE or len(self._change_minor) > SCREEN_TABLETS_MAX + SCREEN_VIEWERS_MAX:
+            self._change_minor.clear()
+        self._change_minor[self.operator] = (
+            screen.change_minor if isinstance(screen, OrderSettled) and screen.order.total_minor > 0 else 0
+        )
+
+    def outcome(self, order_id: bytes) -> Outcome:
+        return self.paid_orders.outcome(order_id, self._machine())
 
     def show_foreign_tag(self, reason: str) -> None:
         if not self._is_showing_result():
             self.show_rejection(join(". ", (reason, NOT_CHARGED)))
 
-    def show_rejection(self, reason: str) -> None:
-        self._update(panels.rejection_panel(reason), None, b"")
+    def show_rejection(self, reason: str, screen: str = CONSOLE) -> None:
+        self._reply(*panels.rejection_panel(reason), screen)
 
-    def show_reply(self, reply: RegisterReply) -> None:
-        self._update((reply.panel, reply.seconds), None, b"")
+    def show_reply(self, reply: RegisterReply, screen: str = CONSOLE) -> None:
+        self._reply(reply.panel, reply.seconds, screen)
+
+    def _reply(self, panel: Panel, seconds: float, screen: str) -> None:
+        if screen == CONSOLE:
+            self._update((panel, seconds), None, b"")
+            return
+        self._latest_number += 1
+        until_us = self._now_us() + round(seconds * _US)
+        self._replies[screen] = self._latest_number, _TransientPanel(panel, until_us, is_result=False)
+        self.refresh()
+
+    def number_at(self, screen: str) -> int:
+        """Return the sequence number of the state that this screen should be displaying."""
+        return self._replies[screen][0] if screen in self._replies else self.number
 
     def set_statement_times(self, balance: Balance, times: Sequence[str]) -> None:
         """Fill in the time column, if this balance is still displayed."""
@@ -97,7 +143,9 @@ class LiveScreen:
         return self._transient is not None and self._transient.is_result and self._now_us() < self._transient.until_us
 
     def _update(self, transient: tuple[Panel, float] | None, sound: Sound | None, tap_id: bytes) -> None:
-        self.number += 1
+        self.number = self._latest_number = self._latest_number + 1
+        self._replies.clear()
+        self._is_operators, self._paid_order = False, b""
         self._since_us = self._now_us()
         self._transient, self._balance, self._sound, self._unpainted_tap_id = None, None, sound, tap_id
         self._paint_reported = trio.Event()
@@ -113,35 +161,44 @@ class LiveScreen:
         self._changed.set()
         self._changed = trio.Event()
 
-    def current(self) -> ScreenState:
-        currency, backlog = self._currency(), self._backlog()
-        steady = panels.steady_panel(self._machine(), currency, self._sells(), self._obstacle(), backlog)
+    def current(self, screen: str = CONSOLE) -> ScreenState:
+        currency, backlog, machine = self._currency(), self._backlog(), self._machine()
+        steady = panels.steady_panel(machine, currency, self._sells(), self._obstacle(), backlog)
         if not self._takes_wristbands:
             steady = panels.without_wristbands(steady)
-        transient = self._transient
+        number, transient = self._replies.get(screen, (self.number, self._transient))
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
+        checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)
+        sound = self._sound if number == self.number else None
         if transient is None or remaining_us <= 0:
-            return ScreenState(self.number, steady, self._sound, self._last, currency, None, backlog)
+            return ScreenState(number, steady, sound, self._last, currency, None, backlog, checkout)
         panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
         if steady.amount and not panel.amount and not panel.attendee:
             # Keep the waiting order visible behind a message for staff.
             panel = replace(panel, attendee=join(": ", (steady.title, steady.amount)))
         last = "" if transient.is_result else self._last
-        return ScreenState(self.number, panel, self._sound, last, currency, remaining_us / _US, backlog)
+        return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout)
+
+    def _checkout_status(self, screen: str, machine: TapState, *, shows_transient: bool) -> CheckoutStatus:
+        open_order = open_order_id(machine)
+        shows_result = shows_transient and self._is_operators and screen not in self._replies
+        is_own = self.operator in {CONSOLE, screen} or not (open_order or shows_result)
+        change_minor = self._change_minor.get(screen, self._change_minor.get(CONSOLE))
+        return CheckoutStatus(is_own, open_order, self._paid_order, cash_due_minor(machine), change_minor)
 
     async def follow(
-        self, *, reports_paint: bool = False, shows_progress: bool = False
+        self, screen: str = CONSOLE, *, reports_paint: bool = False, shows_progress: bool = False
     ) -> AsyncGenerator[ScreenState, None]:
         """Yield the current state whenever it differs from the one that this viewer last received.
 
         A change of the backlog alone counts only with `shows_progress`, because a page redraws its buttons each time.
         """
-        last_sent: tuple[int, Panel, Backlog | None] | None = None
+        last_sent: tuple[int, Panel, CheckoutStatus, Backlog | None] | None = None
         self._paint_reporters += reports_paint
         try:
             while True:
-                changed, state = self._changed, self.current()
-                shown = state.number, state.panel, state.backlog if shows_progress else None
+                changed, state = self._changed, self.current(screen)
+                shown = state.number, state.panel, state.checkout, state.backlog if shows_progress else None
                 if last_sent != shown:
                     last_sent = shown
                     yield state

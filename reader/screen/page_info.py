@@ -23,8 +23,10 @@ from mesh.shell.service.status import StatusReporter
 from mesh.views.lists.stock import stock_levels_at
 from reader.display.panel_parts import Choice
 from reader.orders.local_time import format_local_time
+from reader.orders.order_id import id_in_nonce
 from reader.register.commands import Register, minute_now
 from reader.register.own_sales import scan_own_entries
+from reader.screen.outcomes import PAID_ORDERS_MAX
 from reader.screen.page_protocol import ReceiptSummary, ReceiptSummaryLine, RegisterInfo, catalogue_id
 
 REFRESH_S: Final = 3.0
@@ -70,7 +72,7 @@ class PageInfo:
         catalogue = self._device.views.catalogue.current()
         return None if catalogue is None else catalogue.at(self._device.certificate.name), self._best_sellers
 
-    def about(self) -> RegisterInfo:
+    def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
         backlog = self._backlog()
         return RegisterInfo(
@@ -123,6 +125,9 @@ class PageInfo:
 
         self._newest_entry_id, self._sold_here, self._low_stock = await self._scan_sales(find_low_stock)
 
+    async def expected_cash(self) -> int:
+        return await self._register.expected_cash()
+
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""
 
@@ -152,6 +157,14 @@ class PageInfo:
             return tuple(number for number, quantity in sold.most_common() if number and quantity > 0)
 
         self._best_sellers = await self._scan_sales(count)
+
+    async def paid_orders(self) -> list[bytes]:
+        """Return the order ids of this register's last sales, oldest first."""
+
+        def last(sales: Iterator[tuple[Entry, SaleBody]]) -> list[bytes]:
+            return [id_in_nonce(sale.nonce) for _, sale in islice(sales, PAID_ORDERS_MAX)][::-1]
+
+        return await self._scan_sales(last)
 
     async def _scan_sales(self, work: Callable[[Iterator[tuple[Entry, SaleBody]]], _Result]) -> _Result:
         """Run `work` in a thread on this register's sales, newest first."""

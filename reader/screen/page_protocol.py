@@ -10,20 +10,28 @@ process. Everything else requires the *key*, a secret in the device's directory.
 
 WebSocket messages::
 
-    reader -> page    a JSON screen state     the next is sent only after `taken`
-                      {"missed": NUMBER}      a command was dropped because its state had been replaced
-                      {"key": KEY}            a newly paired tablet's key (reader/screen/tablets.py)
-    page -> reader    taken NUMBER            the state was received
-                      painted NUMBER AGO NOW  it was painted AGO microseconds ago; NOW is the page's clock
-                      do NUMBER COMMAND       a typed-style command, given while that state was displayed
+    reader -> page    a JSON screen state       the next is sent only after `taken`
+                      {"missed": NUMBER}        a command was dropped because its state had been replaced
+                      {"outcomes": {ID: ...}}   the answer to `ask`: "open", "paid" or "unpaid"
+                      {"key": KEY}              a newly paired tablet's key (reader/screen/tablets.py)
+    page -> reader    taken NUMBER              the state was received
+                      painted NUMBER AGO NOW    it was painted AGO microseconds ago; NOW is the page's clock
+                      do NUMBER COMMAND         a typed-style command, given while that state was displayed
+                      new NUMBER ID COMMAND     the same for a new order, with the id that the page gives it
+                      new NUMBER ID+OLD COMMAND the same for an order that extends the unpaid order OLD
+                      ask ID...                 a query for the outcome of these orders
 
 Stale commands are dropped because a repeated touch could charge a wristband that is still on the reader twice.
 `missed` lets the page keep the order.
+
+A page names its screen with a random id: in the WebSocket's query as `KEY&screen=ID`, and in a header for `/about`.
+A client that names none is a screen of its own for as long as it stays connected.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final
@@ -35,6 +43,7 @@ from mesh.web.http import Request
 from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import ScreenState
 from reader.display.translation import Translator
+from reader.orders.order_id import ORDER_ID_BYTES
 from reader.payments.table import HANDLERS_BY_COMMAND
 
 LIVE_PATH: Final = "/live"
@@ -43,10 +52,14 @@ LIST_DIGITS: Final = 16
 ABOUT_PATH: Final = "/about"
 RECEIPTS_PATH: Final = "/receipts"
 TABLETS_PATH: Final = "/tablets"
-JSON_PATHS: Final = frozenset({PRICES_PATH, ABOUT_PATH, RECEIPTS_PATH, TABLETS_PATH})
+DRAWER_PATH: Final = "/drawer"
+JSON_PATHS: Final = frozenset({PRICES_PATH, ABOUT_PATH, RECEIPTS_PATH, TABLETS_PATH, DRAWER_PATH})
 CATALOGUE_PATH: Final = "/catalogue.js"
 KEY_HEADER: Final = "x-tapmesh-key"
 """Other origins cannot send this header, because the server never approves a CORS preflight."""
+SCREEN_HEADER: Final = "x-tapmesh-screen"
+_SCREEN_PARAMETER: Final = "screen"
+_RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
 SCRIPTS: Final = ("card", "desk", "grid", "menus", "order", "page", "sell", "sound", "texts", "wake_lock", "wire")
 FILES: Final = {
@@ -86,12 +99,20 @@ def check_request(request: Request, hosts: Collection[str], scheme: str = "http"
 
 def request_key(request: Request) -> str:
     """Return the client's key: the WebSocket's query string, or a header for other requests."""
-    return "".join(request.query) if request.path == LIVE_PATH else request.headers.get(KEY_HEADER, "")
+    if request.path != LIVE_PATH:
+        return request.headers.get(KEY_HEADER, "")
+    return "".join(name for name in request.query if name != _SCREEN_PARAMETER)
+
+
+def request_screen(request: Request) -> str:
+    """Return the id that the client gives its screen, or an empty string if it gives no valid one."""
+    named = request.query.get(_SCREEN_PARAMETER) or request.headers.get(SCREEN_HEADER, "")
+    return named if _RANDOM_ID.fullmatch(named) else ""
 
 
 def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> str:
     """Translate and encode a screen state. Its `ms` is the remaining display time, or 0 for a steady panel."""
-    panel = state.panel
+    panel, checkout = state.panel, state.checkout
     unit, _, digits = panel.amount.partition(" ")
     return json.dumps(
         {
@@ -106,6 +127,11 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "offers": [(translate(name), command) for name, command in panel.offers],
             "part": panel.progress,
             "cash": panel.cash_minor,
+            "cash_due": checkout.cash_due_minor,
+            "change": checkout.change_minor,
+            "is_own": checkout.is_own,
+            "open_order": checkout.open_order.hex(),
+            "paid_order": checkout.paid_order.hex(),
             "sheet": panel.sheet,
             "qr": panel.qr,
             "table": panel.table,
@@ -132,6 +158,14 @@ def encode_catalogue(translator: Translator) -> bytes:
 
 def encode_missed(number: int) -> str:
     return json.dumps({"missed": number})
+
+
+def encode_outcomes(outcomes: Mapping[bytes, str]) -> str:
+    return json.dumps({"outcomes": {order_id.hex(): outcome for order_id, outcome in outcomes.items()}})
+
+
+def encode_drawer(expected_minor: int) -> str:
+    return json.dumps({"expected_minor": expected_minor})
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,9 +281,16 @@ class StatePainted:
 class PageCommand:
     number: int
     command: str
+    order_id: bytes = b""
+    amends: bytes = b""
 
 
-def parse_page_message(text: str) -> StateReceived | StatePainted | PageCommand:
+@dataclass(frozen=True, slots=True)
+class OutcomeQuery:
+    order_ids: tuple[bytes, ...]
+
+
+def parse_page_message(text: str) -> StateReceived | StatePainted | PageCommand | OutcomeQuery:
     """Parse a WebSocket message, or raise :class:`PageProtocolError`."""
     match text.split(" "):
         case ["taken", number] if _is_number(number):
@@ -258,6 +299,10 @@ def parse_page_message(text: str) -> StateReceived | StatePainted | PageCommand:
             return StatePainted(int(number), int(ago), int(sent))
         case ["do", number, *command] if _is_number(number) and command:
             return PageCommand(int(number), " ".join(command))
+        case ["new", number, ids, *command] if _is_number(number) and command and _are_ids(ids.split("+", 1)):
+            return PageCommand(int(number), " ".join(command), *map(bytes.fromhex, ids.split("+")))
+        case ["ask", *order_ids] if _are_ids(order_ids):
+            return OutcomeQuery(tuple(map(bytes.fromhex, order_ids)))
         case _:
             raise PageProtocolError(f"invalid message from the page: {text[:40]!r}")
 
@@ -277,6 +322,10 @@ class TransitTimer:
         offset_us = received_us - sent_us
         self._shortest_us = offset_us if self._shortest_us is None else min(self._shortest_us, offset_us)
         return offset_us - self._shortest_us
+
+
+def _are_ids(texts: Sequence[str]) -> bool:
+    return all(map(_RANDOM_ID.fullmatch, texts))
 
 
 def _is_number(text: str) -> bool:

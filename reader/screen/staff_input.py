@@ -22,7 +22,9 @@ from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
 from reader.register.reissue import parse_account_command
 from reader.screen.command_parser import normalise_command, parse_command
-from reader.screen.displays import DisplayGroup, LineDisplay
+from reader.screen.displays import LineDisplay
+from reader.screen.live import LiveScreen
+from reader.screen.origin import CONSOLE, TYPED, Origin
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand
 
@@ -38,51 +40,69 @@ class StaffInput:
         device: Device,
         register: Register,
         lines: LineDisplay,
-        displays: DisplayGroup,
+        live: LiveScreen,
         checkout: trio.MemorySendChannel[Command],
         offered_payments: Callable[[], tuple[str, ...]],
         fiscal: FiscalDeadline,
         close_night: Callable[[], Awaitable[RegisterReply]],
     ) -> None:
-        self._device, self._register, self._lines, self._displays = device, register, lines, displays
+        self._device, self._register, self._lines, self._live = device, register, lines, live
         self._checkout, self._offered_payments = checkout, offered_payments
         self._fiscal, self._close_night = fiscal, close_night
         self._quota = SalesQuota(device)
         self._last_order = ""
 
-    async def handle_line(self, line: str) -> None:
+    async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid command ends the armed order; a failed register command does not."""
         if normalise_command(line) == CLOCK_WAS_WRONG:
-            self._displays.show_reply(self._fiscal.clock_was_wrong())
+            self._show(self._fiscal.clock_was_wrong(), origin)
             return
         if normalise_command(line) == SAME_AGAIN:
             if not self._last_order:
-                self._displays.show_rejection(_("there is no earlier order to repeat"))
+                self._reject(_("there is no earlier order to repeat"), origin)
                 return
             line = self._last_order
         try:
             result = await self._run_register_command(normalise_command(line))
         except LocalError as error:
-            self._displays.show_rejection(message_of(error))
+            self._reject(message_of(error), origin)
             return
         if isinstance(result, RegisterReply):
-            self._displays.show_reply(result)
+            self._show(result, origin)
             return
         command = result or await self._parse(line)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
-            self._displays.show_rejection(obstacle)
+            self._reject(obstacle, origin)
             return
         if isinstance(command, NewOrder | VoidLastSale):
             command = replace(command, cashier=self._register.cashier)
         if isinstance(command, NewOrder):
+            command = replace(command, order_id=origin.order_id, amends=origin.amends)
             if command.products is not None:
                 self._last_order = _PRICE_LIST_PIN.sub("", line)  # `same` uses current prices.
             elif command.operation is Operation.SALE and self._is_fiscal:
                 prices = self._device.views.catalogue.current()
                 command = replace(command, products=price_open_amount(command.amount_minor, prices))
             if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
-                self._displays.show_reply(urgent)
+                self._show(urgent, origin)
+        self._live.operator = origin.screen
         await self._checkout.send(command)
+        if origin.screen != CONSOLE:
+            await self._until_processed()
+
+    def _show(self, reply: RegisterReply, origin: Origin) -> None:
+        self._lines.show_reply(reply)
+        self._live.show_reply(reply, origin.screen)
+
+    def _reject(self, reason: str, origin: Origin) -> None:
+        self._lines.show_rejection(reason)
+        self._live.show_rejection(reason, origin.screen)
+
+    async def _until_processed(self) -> None:
+        """Wait until the checkout has processed all earlier commands."""
+        reached = trio.Event()
+        await self._checkout.send(Barrier(reached))
+        await reached.wait()
 
     @property
     def _is_fiscal(self) -> bool:
@@ -93,9 +113,7 @@ class StaffInput:
         """Run a register command after all earlier commands, so that a report includes the sale just entered."""
         if line not in _CLOSE_NIGHT and not self._register.handles(line):
             return None
-        reached = trio.Event()
-        await self._checkout.send(Barrier(reached))
-        await reached.wait()
+        await self._until_processed()
         return await (self._close_night() if line in _CLOSE_NIGHT else self._register.execute(line))
 
     async def _parse(self, line: str) -> Command:

@@ -84,8 +84,9 @@ class TabletEndpoint:
         self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX
         return qr_svg(f"{self._address}#{secret}")
 
-    def accepts(self, key: str) -> bool:
-        return self._tablet(key) is not None
+    def identify(self, key: str) -> int | None:
+        tablet = self._tablet(key)
+        return None if tablet is None else tablet.number
 
     async def admit(self, key: str) -> AdmittedBrowser | None:
         """Authenticate a paired tablet, or exchange the QR code's one-time secret for a new key."""

@@ -29,6 +29,10 @@ class NewOrder:
     """The items, if the order was entered from the price list."""
     cashier: int = 0
     """The cashier's number in the venue's staff list."""
+    order_id: bytes = b""
+    """The id that a page gave to the order (:mod:`reader.orders.order_id`)."""
+    amends: bytes = b""
+    """As in :class:`reader.tap.events.Arm`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,8 @@ class Arm:
     """Staff entered an order. It replaces any order that was waiting for a wristband."""
 
     basket: Basket
+    amends: bytes = b""
+    """The id of the order that this one extends. The event has no effect unless that order is still wholly unpaid."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -74,6 +74,15 @@ def _payable_basket(state: TapState) -> Basket | None:
     return state.phase.basket if isinstance(state.phase, Armed) else state.phase.unpaid
 
 
+def cash_due_minor(state: TapState) -> int | None:
+    """Return the cash that would settle the next payment, negative for a refund. None if cash cannot pay now."""
+    basket = _payable_basket(state) if isinstance(state.phase, Armed | Idle) else None
+    order = None if basket is None else basket.order
+    if order is None or order.is_settled or order.top_up is not None:
+        return None
+    return order.cash_due_minor if order.required_method in {None, PaymentMethod.CASH} else None
+
+
 def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
     basket = _payable_basket(state)
     if basket is None:

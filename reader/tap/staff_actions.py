@@ -7,6 +7,7 @@ from dataclasses import replace
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
+from reader.orders.order_id import order_id_of
 from reader.payments.refunds import plan_refund
 from reader.tap import cancellation, events, payment_flow, phases, spent_vouchers
 from reader.tap.events import Amber, PreviousOrder, Show, TapNotice
@@ -38,8 +39,8 @@ def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapCo
     if state.partial is not None and isinstance(event, events.Arm | events.VoidLast | events.InvalidCommand):
         return remind_of_partial_order(state, TapNotice.FINISH_FIRST)
     match event:
-        case events.Arm(basket=basket):
-            return _arm(state, basket.with_cash_increment(context.cash_increment), context)
+        case events.Arm(basket=basket, amends=amends):
+            return _arm(state, basket.with_cash_increment(context.cash_increment), amends, context)
         case events.Cancel():
             return _cancel(state, context)
         case events.VoidLast():
@@ -84,12 +85,23 @@ def _disarm(state: TapState) -> TapState:
             return state
 
 
-def _arm(state: TapState, basket: Basket, context: TapContext) -> Transition:
+def _is_unpaid(state: TapState, order_id: bytes) -> bool:
+    """Return True if this order awaits its payment, and no attempt at it may have reached a wristband."""
+    match state.phase:
+        case Armed(basket=basket) | Idle(unpaid=Basket() as basket):
+            return order_id_of(basket) == order_id and _torn_tap_of(state, basket) is None
+        case _:
+            return False
+
+
+def _arm(state: TapState, basket: Basket, amends: bytes, context: TapContext) -> Transition:
+    if amends and not _is_unpaid(state, amends):
+        return state, ()  # The guest was quicker, and would pay for the first items twice.
     if isinstance(state.phase, ConfirmingServed):
         return notify(state, TapNotice.ASK_SERVED, state.phase.intent)
     if basket.order is not None and basket.order.is_settled:
         return payment_flow.complete_sale(state, basket.order)  # Nothing is due, as for a gift or a cup exchange.
-    previous = _previous_order(state)
+    previous = events.NO_PREVIOUS_ORDER if amends else _previous_order(state)
     armed = Armed(basket, context.now_us, previous)
     return replace(state, phase=armed), (Show(armed_notice(basket, previous)),)
 

@@ -281,14 +281,20 @@ def test_screen_is_the_same_with_and_without_peers(device: Path, field: NfcField
         enrol(device.parent / "event", f"The {made.name}", "reader", "till", directory=made)
 
     async def evening(selling: Program, band: str) -> list[dict[str, Any]]:
-        """Return the screen states of a top-up, a sale and a decline, without sequence numbers and times."""
+        """Return the screen states of a top-up, a sale and a decline, without sequence numbers, times and ids."""
         screen = selling.until("screen")
         page, seen = await Socket.open(screen["port"], screen["address"].rpartition("#")[2]), list[dict[str, Any]]()
 
         async def until(word: str) -> None:
             while (state := await page.state())["word"] != word:
                 pass
-            seen.append({name: value for name, value in state.items() if name not in {"number", "ms"}})
+            seen.append(
+                {
+                    name: value
+                    for name, value in state.items()
+                    if name not in {"number", "ms", "open_order", "paid_order"}
+                }
+            )
 
         async with page.stream:
             await until("READY")

@@ -17,6 +17,7 @@ from reader.display.panel_parts import Choice
 from reader.screen import page_server
 from reader.screen.live import LiveScreen
 from reader.screen.page_protocol import PageProtocolError, StatePainted, TransitTimer, parse_page_message
+from reader.screen.touch_queue import TouchQueue
 from tests.browser import Socket, ask
 from tests.counter import EUR, Counter, World
 
@@ -32,7 +33,7 @@ class Bar:
     order: trio.Event = field(default_factory=trio.Event)
     opened: list[trio.SocketStream] = field(default_factory=list)
 
-    def touched(self, command: str) -> None:
+    async def touched(self, command, origin) -> None:
         self.ordered.append(command)
         self.order.set()
 
@@ -63,7 +64,9 @@ async def bar(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Bar]:
         lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
     )
     bar = Bar(counter, live, await page_server.open_loopback_endpoint(tmp_path, 0))
-    nursery.start_soon(page_server.PageServer(live, bar.touched, bar.endpoint).run)
+    touches = TouchQueue(live)
+    nursery.start_soon(touches.run, bar.touched)
+    nursery.start_soon(page_server.PageServer(live, touches, bar.endpoint).run)
     yield bar
     for stream in bar.opened:
         await trio.aclose_forcefully(stream)

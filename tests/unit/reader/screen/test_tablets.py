@@ -15,6 +15,7 @@ from reader.screen import tablets
 from reader.screen.live import LiveScreen
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.tablets import CERTIFICATE_FILE, TabletEndpoint, open_tablets
+from reader.screen.touch_queue import TouchQueue
 from tests.chromium import Chromium
 from tests.counter import EUR, World
 from tests.fingers import Fingers
@@ -43,10 +44,16 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
         lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
     )
     remote, local = await open_tablets(tmp_path, HERE, "Bar A"), await open_loopback_endpoint(tmp_path, 0)
-    tablet_server = PageServer(live, ordered.append, remote)
+
+    async def touched(command, origin):
+        ordered.append(command)
+
+    touches = TouchQueue(live)
+    nursery.start_soon(touches.run, touched)
+    tablet_server = PageServer(live, touches, remote)
     remote.on_unpaired = tablet_server.disconnect_tablet
     nursery.start_soon(tablet_server.run)
-    nursery.start_soon(PageServer(live, ordered.append, local, None, remote).run)
+    nursery.start_soon(PageServer(live, touches, local, None, remote).run)
 
     def work() -> None:
         with Chromium(require_program("chromium"), tmp_path / "profile", "--ignore-certificate-errors") as browser:
@@ -88,9 +95,9 @@ async def test_pairing_code_is_single_use_and_expires_and_keys_are_hashed(tmp_pa
     key_file = tmp_path / "tablet-1.key"
     assert guest.new_key not in key_file.read_text() and stat.S_IMODE(key_file.stat().st_mode) == 0o600
     again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
-    assert again.accepts(guest.new_key) and not again.accepts(secret) and not again.accepts("")
+    assert [again.identify(key) for key in (guest.new_key, secret, "")] == [1, None, None]
     again.unpair(1)
-    assert not again.accepts(guest.new_key) and not key_file.exists()
+    assert again.identify(guest.new_key) is None and not key_file.exists()
 
 
 async def test_pairing_is_bounded_and_needs_a_reachable_address(tmp_path, invited):
