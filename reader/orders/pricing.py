@@ -11,27 +11,26 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.currency import BadAmount, Currency
+from mesh.core.currency import Currency
 from mesh.entries.catalogue import DAY_MINUTES, Catalogue, Product
 from mesh.entries.sale import ON_SITE, TAKEAWAY, DiscountReason, LineKind, Order, OrderLine
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
-from mesh.messages import _, message_of
+from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.register.open_product import OPEN_PRODUCT, open_product
 from mesh.views.register.vat import net_amounts
+from reader.orders.item_list import split_items
+from reader.orders.name_index import NameIndex
 from reader.orders.order import summarise
+from reader.orders.selection import Selection
 
 QUANTITY_MAX: Final = 999
-_ITEM: Final = re.compile(r"(?:([0-9]{1,3})\s*[x*]?\s+)?(.+?)( back)?")
-_TIP: Final = re.compile(r"tip\s+(.+)")
-_AMOUNT: Final = re.compile(r"(?:([1-9][0-9]{0,2})\s*[x*]?\s+)?amount\s+(.+)")
+_PAGE_HEADER: Final = re.compile(r"@(?=[0-9a-f]{8}|[0-9a-f]*~)(?P<list>[0-9a-f]*)(?:~(?P<minute>[0-9]*))?(?: |$)")
 _NO_PRODUCT: Final = Product(0, "", "", 0, None)
-_REASONS: Final[Mapping[str, DiscountReason]] = {reason.name.lower(): reason for reason in DiscountReason if reason}
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,15 +111,23 @@ def parse_order(
 
     A fiscal venue sells open amounts as the open product, which gives them VAT.
     """
-    header, rest = typed.partition(" ")[::2] if typed.startswith("@") else ("", typed)
-    catalogue_id, start_minute = header.removeprefix("@").partition("~")[::2]
-    if start_minute.isdecimal() and int(start_minute) < DAY_MINUTES:
-        minute = int(start_minute)
-    catalogue = catalogues.named(catalogue_id) if header else catalogues.current()
-    parts = [part.strip() for part in rest.split(",") if part.strip()]
-    if catalogue is None and not (parts and all(map(_AMOUNT.fullmatch, parts))):
-        raise LocalError(_("there is no price list here: type sale and an amount"))
-    return _price_items(parts, catalogue or Catalogue(()), currency, minute, is_fiscal=is_fiscal)
+    header = _PAGE_HEADER.match(typed)
+    if header and header["minute"] and int(header["minute"]) < DAY_MINUTES:
+        minute = int(header["minute"])
+    catalogue = catalogues.named(header["list"]) if header and header["list"] else catalogues.current()
+    catalogue = catalogue or Catalogue(())
+    selection = Selection(catalogue, currency)
+    # The page sends only numbers and keywords, which must not be taken for a product called "Gift" or "#1".
+    for item in split_items(typed[header.end() :], NameIndex()) if header else split_items(typed, selection.names):
+        selection.add(item)
+    return _price(selection, minute, is_fiscal=is_fiscal)
+
+
+def at_current_prices(command: str) -> str:
+    """Remove the price list and the minute from an `order` command that the page sent."""
+    verb, _space, arguments = command.partition(" ")
+    header = _PAGE_HEADER.match(arguments)
+    return command if header is None else f"{verb} @~ {arguments[header.end() :]}"
 
 
 def price_open_amount(amount_minor: int, catalogue: Catalogue | None) -> PricedOrder | None:
@@ -134,60 +141,22 @@ def _at_price(product: Product, amount_minor: int, name: str) -> Product:
     return replace(product, name=name, price_minor=amount_minor, staff_minor=None, hours=())
 
 
-def _with_amounts(
-    order: PricedOrder, amounts: Counter[int], catalogue: Catalogue, currency: Currency, *, is_fiscal: bool
-) -> PricedOrder:
-    """Add open amounts, given as a quantity for each amount."""
-    product = open_product(catalogue) if is_fiscal else None
-    if product is None and not (order.items or order.cups or order.returned_cups or order.tip_minor):
-        order = replace(order, catalogue=b"")  # As for `sale`: the fiscal agent takes the VAT from any suitable list.
-    elif product is None and is_fiscal:
-        text = _("the price list has no product {name} to give an amount its VAT: ring the amount up by itself")
-        raise LocalError(text.format(name=repr(OPEN_PRODUCT)))
-    priced = (_at_price(product or _NO_PRODUCT, amount, currency.format(amount)) for amount in amounts)
-    return replace(order, amounts=tuple(zip(priced, amounts.values(), strict=True)))
-
-
-def _price_items(
-    parts: list[str], catalogue: Catalogue, currency: Currency | None, minute: int, *, is_fiscal: bool
-) -> PricedOrder:
-    ordered, returns, tip, reason, is_away = Counter[int](), Counter[int](), 0, DiscountReason.NONE, False
+def _price(selection: Selection, minute: int, *, is_fiscal: bool) -> PricedOrder:
+    catalogue, ordered, returns, amounts = selection.catalogue, selection.ordered, selection.returns, selection.amounts
+    if not (ordered or returns or amounts):
+        raise LocalError(_("say what is ordered, like: order 2 beer, fries"))
     deposits = {product.number for product in catalogue.deposits}
-    amounts = Counter[int]()
-    for text in parts:
-        if text in _REASONS and not _is_product_name(text, catalogue):
-            reason = _REASONS[text]
-        elif text == "away" and not _is_product_name(text, catalogue):
-            is_away = True
-        elif currency is not None and (match := _TIP.fullmatch(text)) is not None:
-            tip = _parse_tip(match[1], currency)
-        elif currency is not None and (match := _AMOUNT.fullmatch(text)) and not _is_product_name(text, catalogue):
-            if not (amount := currency.parse(match[2])):
-                raise LocalError(_("the amount must be more than zero"))
-            amounts[amount] += int(match[1] or 1)
-        else:
-            match = _ITEM.fullmatch(text)
-            assert match is not None, "the pattern matches any non-empty text"
-            product, quantity = _find_product(match[2], catalogue), int(match[1] or 1)
-            if match[3] and product.number not in deposits:
-                raise LocalError(
-                    _("{name} has no deposit: what was sold is taken back with 'void' or 'back'").format(
-                        name=product.name
-                    )
-                )
-            (returns if match[3] else ordered)[product.number] += quantity
     cups = Counter({number: quantity for number, quantity in ordered.items() if number in deposits})
     for product in catalogue.products:
         if product.deposit:
             cups[product.deposit] += ordered[product.number]
     goods = Counter({number: quantity for number, quantity in ordered.items() if number not in deposits})
     items, issued, returned = (_in_catalogue_order(catalogue, counts) for counts in (goods, cups, returns))
-    priced = PricedOrder(catalogue.digest, items, issued, returned, is_away, reason, tip, minute)
-    if amounts and currency is not None:
-        priced = _with_amounts(priced, amounts, catalogue, currency, is_fiscal=is_fiscal)
-    if not (items or issued or returned or amounts):
-        raise LocalError(_("say what is ordered, like: order 2 beer, fries"))
-    largest = max(*(ordered | returns).values(), *amounts.values(), 0)
+    options = selection.is_away, selection.reason, selection.tip_minor
+    priced = PricedOrder(catalogue.digest, items, issued, returned, *options, minute)
+    if amounts:
+        priced = _with_amounts(priced, selection, is_fiscal=is_fiscal)
+    largest = max((*ordered.values(), *returns.values(), *amounts.values()))
     if len(items) + len(issued) + len(returned) + len(amounts) >= SALE_LINES_MAX or largest > QUANTITY_MAX:
         raise LocalError(_("that is too much for one order: ring it up in two"))
     if priced.largest_minor > AMOUNT_MINOR_MAX:
@@ -195,41 +164,19 @@ def _price_items(
     return priced
 
 
+def _with_amounts(order: PricedOrder, selection: Selection, *, is_fiscal: bool) -> PricedOrder:
+    product = open_product(selection.catalogue) if is_fiscal else None
+    if product is None and not (selection.ordered or selection.returns or selection.tip_minor):
+        order = replace(order, catalogue=b"")  # As for `sale`: the fiscal agent takes the VAT from any suitable list.
+    elif product is None and is_fiscal:
+        text = _("the price list has no product {name} to give an amount its VAT: ring the amount up by itself")
+        raise LocalError(text.format(name=repr(OPEN_PRODUCT)))
+    amounts = (
+        (_at_price(product or _NO_PRODUCT, amount.minor, amount.label), quantity)
+        for amount, quantity in selection.amounts.items()
+    )
+    return replace(order, amounts=tuple(amounts))
+
+
 def _in_catalogue_order(catalogue: Catalogue, counts: Counter[int]) -> tuple[tuple[Product, int], ...]:
     return tuple((product, counts[product.number]) for product in catalogue.products if counts[product.number])
-
-
-def _parse_tip(text: str, currency: Currency) -> int:
-    try:
-        return currency.parse(text)
-    except BadAmount as error:
-        raise LocalError(_("the tip is not clear: {reason}").format(reason=message_of(error))) from error
-
-
-def _is_product_name(text: str, catalogue: Catalogue) -> bool:
-    return any(product.name.casefold() == text for product in catalogue.products)
-
-
-def _find_product(typed: str, catalogue: Catalogue) -> Product:
-    """Find a product by `#number`, or by exact name, then prefix, then substring."""
-    text = typed.casefold()
-    if text.startswith("#"):
-        product = catalogue.product(int(text[1:])) if text[1:].isdecimal() else None
-        if product is None:
-            raise LocalError(_("{text} is not sold any more: look at the price list again").format(text=text))
-        return product
-    matchers: tuple[Callable[[str], bool], ...] = (
-        lambda name: name == text,
-        lambda name: name.startswith(text),
-        lambda name: text in name,
-    )
-    for matches in matchers:
-        found = [product for product in catalogue.products if matches(product.name.casefold())]
-        if len(found) == 1:
-            return found[0]
-        if found:
-            names = ", ".join(product.name for product in found[:5])
-            raise LocalError(
-                _("{text} may be {names}: type a little more of the name").format(text=repr(text), names=names)
-            )
-    raise LocalError(_("{text} is not on the price list").format(text=repr(text)))

@@ -6,25 +6,25 @@ However a sale is divided, its refunds sum exactly to it in every line.
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, OrderLine, SaleBody, Tender
 from mesh.entries.tap_body import TapBody
-from mesh.messages import _
+from mesh.errors import LocalError
+from mesh.messages import _, message_of
 from mesh.views.register.open_product import OPEN_PRODUCT
+from mesh.views.register.sales import format_plain_amount
+from reader.orders.item_list import AMOUNT, TIP, Item, amount_of, split_items
+from reader.orders.name_index import NameIndex
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.refunds import plan_refund, splits_token
 from reader.payments.table import HANDLERS
 from reader.register.drawer import RegisterError
 from reader.register.own_sales import SaleHistory, payment_of
-
-_QUANTITY_AND_NAME: Final = re.compile(r"(?:([0-9]{1,3})\s+)?(.+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +41,19 @@ class RefundRequest:
 
 @dataclass(frozen=True, slots=True)
 class _OpenLine:
-    """A line of the sale with its display name, and the number of its units that are not refunded yet."""
+    """A line of the sale with the name of its product, and the number of its units that are not refunded yet."""
 
     line: OrderLine
-    name: str
+    product_name: str
     units: int
+
+    @property
+    def is_return(self) -> bool:
+        return self.line.kind is LineKind.CUP_BACK
+
+    @property
+    def name(self) -> str:
+        return f"{self.product_name} back" if self.is_return else self.product_name
 
     @property
     def is_open_amount(self) -> bool:
@@ -75,12 +83,13 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     if sale.about:
         text = _("receipt {number} gave money back itself: say the number of the sale. Nothing was changed")
         raise RegisterError(text.format(number=number))
-    lines = _open_lines(sale, history.refunds, name_of)
+    all_lines = _open_lines(sale, history.refunds, name_of)
+    lines = [item for item in all_lines if item.units]
     if not lines:
         raise RegisterError(
             _("all of receipt {number} was given back already. Nothing was changed").format(number=number)
         )
-    chosen = _select(lines, request) if request.selection else {item: item.units for item in lines}
+    chosen = _select(all_lines, request) if request.selection else {item: item.units for item in lines}
     summary = ", ".join(f"{units} {item.name}" for item, units in chosen.items())
     unrefunded = replace(sale.order, lines=tuple(item.share(item.units) for item in lines))
     original = CheckoutOrder(sale.nonce, unrefunded, payments=open_payments(history))
@@ -103,41 +112,58 @@ def _open_lines(sale: SaleBody, refunds: Sequence[SaleBody], name_of: Callable[[
             refunded[line.kind, line.product, line.unit_minor, line.reason] += abs(line.quantity)
     lines = []
     for line in sale.order.lines:
-        name = (name_of(line) or "amount") + (" back" if line.kind is LineKind.CUP_BACK else "")
-        if (units := abs(line.quantity) - refunded[line.kind, line.product, line.unit_minor, line.reason]) > 0:
-            lines.append(_OpenLine(line, name, units))
+        units = abs(line.quantity) - refunded[line.kind, line.product, line.unit_minor, line.reason]
+        lines.append(_OpenLine(line, name_of(line) or (TIP if line.kind is LineKind.TIP else AMOUNT), max(0, units)))
     return lines
 
 
 def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_OpenLine]:
     """Return the requested units of each line. A line without a quantity is requested in full."""
-    chosen = Counter[_OpenLine]()
-    for part in [part.strip() for part in request.selection.split(",") if part.strip()] or [request.selection]:
-        match = _QUANTITY_AND_NAME.fullmatch(part)
-        assert match is not None, "the pattern matches any non-empty text"
-        matches, name = _find_lines(lines, match[2].casefold(), request.currency), repr(match[2])
+    names, chosen = NameIndex(line.product_name for line in lines), Counter[_OpenLine]()
+    try:
+        items = split_items(request.selection, names) or [Item(request.selection)]
+        requested = [(item, _find_lines(lines, item, request.currency)) for item in items]
+    except LocalError as error:
+        raise RegisterError(_("{reason}. Nothing was changed").format(reason=message_of(error))) from error
+    for item, matches in requested:
         if len(matches) != 1:
             text = _("{name} is not one line of receipt {number}. Nothing was changed")
-            raise RegisterError(text.format(name=name, number=request.receipt_id))
-        (item,) = matches
-        units = int(match[1] or item.units)
-        if not 0 < units <= item.units - chosen[item]:
+            if matches and all(line.is_open_amount for line in matches):
+                text = _("receipt {number} has several amounts: type one, like 'amount {example}'. Nothing was changed")
+            example = format_plain_amount(matches[0].line.unit_minor, request.currency) if matches else ""
+            raise RegisterError(text.format(name=repr(item.text), number=request.receipt_id, example=example))
+        (line,) = matches
+        units = line.units if item.quantity is None else item.quantity
+        if not 0 < units <= line.units - chosen[line]:
             text = _("receipt {number} has {available} of {name} left. Nothing was changed")
-            raise RegisterError(text.format(number=request.receipt_id, available=item.units, name=name))
-        chosen[item] += units
+            raise RegisterError(text.format(number=request.receipt_id, available=line.units, name=repr(item.text)))
+        chosen[line] += units
     return chosen
 
 
-def _find_lines(lines: Sequence[_OpenLine], text: str, currency: Currency) -> list[_OpenLine]:
-    """Match by the whole name, or else by a part of it. `#17` is product 17, unless it was a returned deposit."""
-    if text.startswith("#"):
-        return [item for item in lines if text == f"#{item.line.product}" and item.line.quantity > 0]
-    exact = [item for item in lines if text == item.name.casefold()]
-    if not exact and text.startswith("amount "):
-        amount_minor = currency.parse(text.removeprefix("amount "))
-        amounts = [item for item in lines if item.is_open_amount]
-        return [item for item in amounts if item.line.unit_minor == amount_minor]
-    return exact or [item for item in lines if text in item.name.casefold()]
+def _find_lines(lines: Sequence[_OpenLine], item: Item, currency: Currency) -> list[_OpenLine]:
+    """Return the lines that an item may mean, preferring those that are not fully refunded.
+
+    A deposit that was both handed out and returned means the returned line only with the suffix ``back``.
+    """
+    found = _matching_lines([line for line in lines if line.is_return or not item.is_return], item, currency)
+    found = [line for line in found if not line.is_return] or found
+    return [line for line in found if line.units] or found
+
+
+def _matching_lines(lines: Sequence[_OpenLine], item: Item, currency: Currency) -> list[_OpenLine]:
+    """Match by product number, which the page sends and which therefore always wins, by name, or by amount."""
+    if numbered := [line for line in lines if line.line.product == item.product_number]:
+        return [line for line in numbered if line.is_return == item.is_return]
+    names = NameIndex(line.product_name for line in lines)
+    if (amount_minor := amount_of(item, AMOUNT, names, currency)) is not None:
+        return [line for line in lines if line.is_open_amount and line.line.unit_minor == amount_minor]
+    tips = [line for line in lines if line.line.kind is LineKind.TIP]
+    if (tip_minor := amount_of(item, TIP, names, currency)) is not None:
+        return [line for line in tips if line.line.unit_minor == tip_minor]
+    if item.text == AMOUNT and not item.is_whole_name:  # Earlier releases also called a tip "amount".
+        return [line for line in lines if line.is_open_amount] or tips
+    return [lines[position] for position in names.find(item.text)]
 
 
 def open_payments(history: SaleHistory) -> tuple[OrderPayment, ...]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
@@ -14,7 +13,7 @@ from mesh.errors import LocalError
 from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
 from reader.messages import type_or_touch
-from reader.orders.pricing import price_open_amount
+from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register.commands import Register, RegisterReply, minute_now
@@ -30,8 +29,6 @@ from reader.tap.events import InvalidCommand
 
 SAME_AGAIN: Final = "same"
 _CLOSE_NIGHT: Final = frozenset({"close", "close night", "close the night"})
-_PRICE_LIST_PIN: Final = re.compile(r"@\S+ ")
-"""The part of a page's order that fixes the price list and the minute."""
 
 
 class StaffInput:
@@ -79,7 +76,7 @@ class StaffInput:
         if isinstance(command, NewOrder):
             command = replace(command, order_id=origin.order_id, amends=origin.amends)
             if command.products is not None:
-                self._last_order = _PRICE_LIST_PIN.sub("", line)  # `same` uses current prices.
+                self._last_order = at_current_prices(line)
             elif command.operation is Operation.SALE and self._is_fiscal:
                 prices = self._device.views.catalogue.current()
                 command = replace(command, products=price_open_amount(command.amount_minor, prices))

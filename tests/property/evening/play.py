@@ -209,9 +209,10 @@ def random_order(rng):
         words.append(f"{quantity} {deposit.name} back")
         total -= quantity * deposit.price_minor
     if rng.random() < 0.2:
-        tip = rng.randint(1, 250)
-        words.append(f"tip {typed(tip)}")
-        total += tip
+        extra = rng.randint(1, 250)
+        keyword = "amount" if extra % 3 == 0 else "tip"
+        words.append(f"{keyword} {typed(extra)}")
+        total += extra if keyword == "tip" or reason in {"", "staff"} else 0
     return f"order {', '.join(filter(None, words))}", total
 
 
