@@ -63,9 +63,9 @@ def _program() -> str:
 class CheckpointFile:
     """The `SavedTables` of one device, empty until :meth:`open` or the first save. Reading is thread-safe."""
 
-    def __init__(self, path: Path, *, vfs: str | None = None, read_only: bool = False) -> None:
+    def __init__(self, path: Path, *, vfs: str | None = None, read_only: bool = False, passive: bool = False) -> None:
         self.path = path
-        self._vfs, self._read_only = vfs, read_only
+        self._vfs, self._read_only, self._passive = vfs, read_only, passive
         self._writer: StoreFile | None = None
         self._reader: StoreFile | None = None
         self._reading = threading.Lock()
@@ -119,7 +119,9 @@ class CheckpointFile:
 
     def _open_reader(self) -> StoreFile:
         if self._reader is None:
-            self._reader = StoreFile(self.path, "FULL", vfs=self._vfs, read_only=True, layout=_LAYOUT)
+            self._reader = StoreFile(
+                self.path, "FULL", vfs=self._vfs, read_only=True, passive=self._passive, layout=_LAYOUT
+            )
         return self._reader
 
     def keys(self, table: str) -> Collection[bytes]:

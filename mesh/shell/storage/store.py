@@ -77,13 +77,21 @@ class StoredBatch:
 class BatchStore:
     """The SQLite implementation of `mesh.ports.Store`. Not thread-safe; every method may block."""
 
-    def __init__(self, path: Path, durability: Durability, *, vfs: str | None = None, read_only: bool = False) -> None:
+    def __init__(
+        self,
+        path: Path,
+        durability: Durability,
+        *,
+        vfs: str | None = None,
+        read_only: bool = False,
+        passive: bool = False,
+    ) -> None:
         self.path = path
         self._log_numbers: dict[bytes, int] = {}
         self._known_branches: set[tuple[bytes, int]] = set()
         self._pending_rows: list[tuple[object, ...]] = []
         """Batches of the open transaction, inserted together because every SQL statement contends for the GIL."""
-        self._file = StoreFile(path, durability.value, vfs=vfs, read_only=read_only)
+        self._file = StoreFile(path, durability.value, vfs=vfs, read_only=read_only, passive=passive)
         self._db = self._file.db
         self.sync, self.check, self.close = self._file.sync, self._file.check, self._file.close
 

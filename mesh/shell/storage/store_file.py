@@ -76,8 +76,20 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
         ) from error
 
 
+def _passive_parameters(path: Path) -> str:
+    """Return URI parameters that stop a read-only connection from creating or writing the -wal and -shm files."""
+    real = path.resolve()
+    if not Path(f"{real}-wal").exists():
+        return "&immutable=1"
+    return "&readonly_shm=1" if Path(f"{real}-shm").exists() else ""  # SQLite cannot read a WAL without an index.
+
+
 class StoreFile:
-    """A connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL."""
+    """A connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL.
+
+    A `passive` read-only connection also leaves SQLite's auxiliary files as they are. It does not notice a writer that
+    opens the file later, so it suits only a short preview.
+    """
 
     def __init__(
         self,
@@ -86,6 +98,7 @@ class StoreFile:
         *,
         vfs: str | None = None,
         read_only: bool = False,
+        passive: bool = False,
         layout: Layout = LOG_LAYOUT,
     ) -> None:
         self.path, self._layout = path, layout
@@ -93,8 +106,9 @@ class StoreFile:
         flags = apsw.SQLITE_OPEN_URI | (
             apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
         )
+        parameters = "psow=0" + (_passive_parameters(path) if read_only and passive else "")
         with _translate_open_errors(path):
-            self.db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags, vfs=vfs)
+            self.db = apsw.Connection(f"file:{quote(str(path))}?{parameters}", flags=flags, vfs=vfs)
         try:
             with _translate_open_errors(path):
                 self.db.set_busy_timeout(5_000)

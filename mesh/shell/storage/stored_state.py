@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -122,12 +123,19 @@ class StoredState:
 
 
 @contextmanager
-def open_stored_state(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[StoredState]:
-    """Read a device's directory. The views read from its checkpoint until the block ends."""
+def open_stored_state(
+    directory: Path, certificate: DeviceCertificate, root: VenueRoot, *, passive: bool = False
+) -> Iterator[StoredState]:
+    """Read a device's directory. The views read from its checkpoint until the block ends.
+
+    See `StoreFile` for `passive`.
+    """
     with ExitStack() as files:
-        checkpoint = files.enter_context(closing(CheckpointFile(directory / CHECKPOINT_FILE, read_only=True)))
+        checkpoint = CheckpointFile(directory / CHECKPOINT_FILE, read_only=True, passive=passive)
+        files.enter_context(closing(checkpoint))
+        open_store = partial(BatchStore, durability=Durability.PROCESS, read_only=True, passive=passive)
         stores = {
-            name: files.enter_context(closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)))
+            name: files.enter_context(closing(open_store(directory / name)))
             for name in (OWN_FILE, REPLICA_FILE)
             if (directory / name).exists()
         }
