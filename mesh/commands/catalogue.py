@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-from importlib.metadata import entry_points
+from functools import partial
 from pathlib import Path
-from typing import Final
 
 import click
 import trio
 
+from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.office_warnings import chip_amount_lines
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import network_options, read_config, try_publish
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.price_import import preview_prices
+from mesh.commands.publish import network_options, try_publish
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.lists import known_prices, record_prices, stranded_stock_warnings
+from mesh.shell.office.lists import record_prices
+from mesh.shell.office.state import load_office
 from mesh.shell.system.files import read_file
-from mesh.spreadsheets.prices import TaxRules, read_prices
-from mesh.views.config.automerge_document import FiscalCountry
-
-PRICES_GROUP: Final = "tapmesh.prices"
+from mesh.views.lists.price_review import product_details
 
 
 @click.group()
@@ -33,25 +32,42 @@ def catalogue() -> None:
 @catalogue.command()
 @click.argument("prices", type=FILE)
 @venue_option
+@dry_run_option
+@yes_option
 @network_options
-def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
-    """Publish the CSV file PRICES as the new price list.
+def publish(
+    prices: Path,
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    dry_run: bool,
+    yes: bool,
+    mdns: bool,
+) -> None:
+    """Publish PRICES, a CSV, .xlsx or .ods file, as the new price list.
 
     The header row must have the columns product and price; vat and category are optional. Prices include VAT. The list
     replaces the previous one, but open orders keep their prices. Reachable bars get it at once and pass it on.
 
+    Every change is printed. A tenfold price or an unknown bar causes a warning, which you must confirm on a terminal.
+
     \b
-    Example:
+    Examples:
+      tapmesh catalogue publish prices.xlsx --venue ./event --dry-run
       tapmesh catalogue publish prices.csv --venue ./event
     """
+    dialogue = ImportDialogue(dry_run, yes)
     with exit_on_error():
-        current = trio.run(known_prices, venue)
         data = read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
-        published = trio.run(record_prices, venue, read_prices(data, current.currency, _fiscal_rules(current.fiscal)))
-        echo(_summarise_changes(current.lists, published))
-        echo_lines(trio.run(stranded_stock_warnings, venue, current.lists, published))
-        highest = {"the highest price": max((product.price_minor for product in published.products), default=0)}
-        echo_lines(chip_amount_lines(read_config(venue), highest))
+        office = trio.run(partial(load_office, venue, read_only=dry_run))
+        preview = preview_prices(office, data, dialogue)
+        highest = {"the highest price": max(row.price_minor for row in preview.rows)}
+        preview.present(dialogue, chip_amount_lines(office.config, highest))
+        if dry_run:
+            dialogue.end_dry_run()
+            return
+        trio.run(record_prices, venue, preview.rows)
         if_unreached = "No bar was reached, so none has the new prices yet"
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 
@@ -61,39 +77,24 @@ def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
 def show(venue: Path) -> None:
     """Show the office's current price list."""
     with exit_on_error():
-        current = trio.run(known_prices, venue)
-        if not current.lists:
+        office = trio.run(load_office, venue)
+        currency, lists = office.config.currency, office.views.catalogue.rivals()
+        if not lists:
             echo("There is no price list yet: staff enter amounts manually. See 'tapmesh catalogue publish --help'")
             return
-        if len(current.lists) > 1:
+        if len(lists) > 1:
             echo(
-                f"{len(current.lists)} lists were published concurrently. Every bar uses this one until the correct "
+                f"{len(lists)} lists were published concurrently. Every bar uses this one until the correct "
                 "list is published again:"
             )
-        for product in current.lists[0].products:
-            echo(_format_product(product, current.currency))
+        for product in lists[0].products:
+            echo(_format_product(product, lists[0], currency))
 
 
-def _fiscal_rules(fiscal: FiscalCountry | None) -> TaxRules:
-    """Load the country's price list rules, so that violations are caught now rather than during a sale."""
-    if fiscal is None:
-        return lambda prices: ()
-    (entry_point,) = entry_points(group=PRICES_GROUP, name=fiscal.value)
-    rules: TaxRules = entry_point.load()
-    return rules
-
-
-def _format_product(product: Product, currency: Currency) -> str:
-    rate = "" if product.rate is None else f"{product.rate / 100:g} %"
-    price = currency.format(product.price_minor)
-    return f"{product.number:>4}  {product.name:<32}  {price:>14}  {rate:>6}  {product.category}".rstrip()
-
-
-def _summarise_changes(before: tuple[Catalogue, ...], after: Catalogue) -> str:
-    if before and before[0].digest == after.digest:
-        return f"The price list is unchanged: {len(after.products)} products."
-    previous = {product.number: product for price_list in before for product in price_list.products}
-    new = sum(product.number not in previous for product in after.products)
-    changed = sum(product.number in previous and previous[product.number] != product for product in after.products)
-    removed = len(previous.keys() - {product.number for product in after.products})
-    return f"{len(after.products)} products: {new} new, {changed} changed, {removed} no longer sold."
+def _format_product(product: Product, catalogue: Catalogue, currency: Currency) -> str:
+    """Format a row of the table. Fields without a column follow on a second line."""
+    details = product_details(product, catalogue, currency)
+    price, rate, category = currency.format(product.price_minor), details.pop("VAT", ""), details.pop("category", "")
+    row = f"{product.number:>4}  {product.name:<32}  {price:>14}  {rate:>6}  {category}".rstrip()
+    more = "; ".join(f"{label} {text}" for label, text in details.items())
+    return f"{row}\n{'':8}{more}" if more else row

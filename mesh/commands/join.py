@@ -15,9 +15,10 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.join_sheet import render_code_sheet
+from mesh.commands.list_import import ImportDialogue
 from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import read_config, sync_registry, warn_if_restored
+from mesh.commands.publish import sync_registry, warn_if_restored
 from mesh.commands.running import run_interruptible
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
@@ -29,10 +30,11 @@ from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.join.client import JoinResult, join_venue
 from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions, run_join_server
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.join_codes import InvitationResult, open_office
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.join_codes import InvitationResult, open_office, plan_invitations
+from mesh.shell.office.state import load_office
 from mesh.shell.service.program import EVERY_INTERFACE, EndpointType
-from mesh.shell.system.files import read_file, require_absent, write_new_file
+from mesh.shell.system.files import read_file, require_creatable, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_output import queue_standard_output
 from mesh.spreadsheets.devices import read_device_list
@@ -105,20 +107,31 @@ def suggest_programs(roles: frozenset[Role], directory: Path, *, has_zone: bool)
 # -- Office commands ---------------------------------------------------------------------------------------------------
 
 
-def enrol_from_csv(venue: Path, source: Path, page: Path | None, hours: float | None, *, anew: bool) -> None:
-    """Issue and print a join code for each device in the CSV file `source`. `anew` replaces unused codes."""
-    if page is not None:
-        require_absent(page)
-    office = open_office(venue)
-    config = read_config(venue)
+def enrol_from_list(
+    venue: Path, source: Path, page: Path | None, hours: float | None, *, anew: bool, dry_run: bool
+) -> None:
+    """Issue and print a join code for each device in the list `source`. `anew` replaces unused codes."""
     data = read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices")
-    assignments = read_device_list(data, config.zones)
+    if page is not None:
+        require_creatable(page)
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    config = trio.run(partial(load_office, venue, read_only=dry_run)).config
+    dialogue = ImportDialogue(dry_run)
+    assignments = read_device_list(data, config.zones, note=dialogue.note)
     now_s = time.time()
+    if dry_run:
+        planned = plan_invitations(authority, assignments, now_s=now_s, anew=anew)
+        echo_lines(map(_format_invitation, planned))
+        echo(f"{sum(invitation.needs_code for invitation in planned)} of {len(planned)} devices would get a code.")
+        echo_lines(_mismatch_lines(planned, venue))
+        dialogue.end_dry_run()
+        return
+    sync_registry(venue)
     until_s = None if hours is None else int(now_s + hours * _HOUR_S)
-    invitations = office.invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
+    invitations = open_office(venue).invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
     issued = [(invitation.place, invitation.code) for invitation in invitations if invitation.code is not None]
     if page is not None and issued:
-        html = render_code_sheet(config.name, office.authority.root.fingerprint, issued)
+        html = render_code_sheet(config.name, authority.root.fingerprint, issued)
         write_new_file(page, html.encode("utf-8"), private=True)
     for invitation in invitations:
         echo(_format_invitation(invitation))
@@ -131,7 +144,7 @@ def enrol_from_csv(venue: Path, source: Path, page: Path | None, hours: float | 
 
 
 def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Iterator[str]:
-    """Describe enrolled devices whose roles or zone differ from the CSV file, and how to change them."""
+    """Describe enrolled devices whose roles or zone differ from the list, and how to change them."""
     for invitation in invitations:
         enrolled, listed = invitation.joined_as, invitation.place
         if enrolled is None:
@@ -159,6 +172,9 @@ def _format_roles(assignment: DeviceAssignment) -> str:
 def _format_invitation(invitation: InvitationResult) -> str:
     if invitation.code is not None:
         return f"{invitation.code}  {_format_device(invitation.place)}"
+    if invitation.needs_code:
+        action = "would get a new code" if invitation.standing is JoinCodeStatus.OPEN else "would get a code"
+        return f"{action:<29}  {_format_device(invitation.place)}"
     has_joined = invitation.standing is JoinCodeStatus.JOINED
     reason = "is already enrolled" if has_joined else "already has a code (--new-codes replaces it)"
     return f"{'-':<29}  {invitation.place.name} {reason}"

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 import click
 import trio
 
+from mesh.commands.list_import import ImportDialogue, dry_run_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
+from mesh.entries.staff import StaffList
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.lists import known_staff, record_staff
+from mesh.shell.office.lists import plan_staff, record_staff
+from mesh.shell.office.state import load_office
 from mesh.shell.system.files import read_file
-from mesh.spreadsheets.staff import read_staff
+from mesh.spreadsheets.staff import StaffRow, read_staff
 
 
 @click.group()
@@ -25,9 +30,12 @@ def staff() -> None:
 @staff.command()
 @click.argument("people", type=FILE)
 @venue_option
+@dry_run_option
 @network_options
-def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
-    """Publish the CSV file PEOPLE as the new list of cashiers.
+def publish(
+    people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, dry_run: bool, mdns: bool
+) -> None:
+    """Publish PEOPLE, a CSV, .xlsx or .ods file, as the new list of cashiers.
 
     The header row must have the column name; pin is optional. Generated PINs are shown only once. After the first list,
     registers ask cashiers to sign in, and only listed cashiers can. PINs attribute sales to people; they are not a
@@ -37,9 +45,19 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
     Example:
       tapmesh staff publish staff.csv --venue ./event
     """
+    dialogue = ImportDialogue(dry_run)
     with exit_on_error():
         data = read_file(people, bytes_max=STAFF_CSV_BYTES_MAX, meaning="the list of staff")
-        roster, pins = trio.run(record_staff, venue, read_staff(data))
+        rows = read_staff(data, note=dialogue.note)
+        office = trio.run(partial(load_office, venue, read_only=dry_run))
+        before = office.views.staff.current()
+        if dry_run:
+            dialogue.print_lines(_describe_changes(before, plan_staff(office, rows), rows))
+            echo(f"{len(rows)} people would be able to sign in.")
+            dialogue.end_dry_run()
+            return
+        roster, pins = trio.run(record_staff, venue, rows)
+        dialogue.print_lines(_describe_changes(before, roster, rows))
         for name, pin in pins.items():
             echo(f"{pin:>8}  {name}")
         echo(f"{len(roster.cashiers)} people can sign in; {len(pins)} PINs are new and are shown only once.")
@@ -47,12 +65,27 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 
 
+def _describe_changes(before: StaffList | None, after: StaffList, rows: Sequence[StaffRow]) -> Iterator[str]:
+    """Yield a line for each new, changed or removed cashier, without PINs."""
+    previous = {} if before is None else {cashier.number: cashier for cashier in before.cashiers}
+    for cashier, row in zip(after.cashiers, rows, strict=True):
+        old = previous.pop(cashier.number, None)
+        if old is None:
+            yield f"new: {cashier.name}, with {'the PIN from the list' if row.pin else 'a generated PIN'}"
+            continue
+        if old.name != cashier.name:
+            yield f"{cashier.name}: was written {old.name!r}"
+        if old.hash != cashier.hash:
+            yield f"{cashier.name}: new PIN from the list"
+    yield from (f"cannot sign in any more: {cashier.name}" for cashier in previous.values())
+
+
 @staff.command()
 @venue_option
 def show(venue: Path) -> None:
     """List the cashiers, without their PINs."""
     with exit_on_error():
-        roster = trio.run(known_staff, venue)
+        roster = trio.run(load_office, venue).views.staff.current()
         if roster is None:
             echo("There is no list of staff yet, so registers need no sign-in. See 'tapmesh staff publish --help'")
             return

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 import trio
 
+from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
+from mesh.core.device_name import folded_name
+from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
-from mesh.shell.net.network import Endpoint
-from mesh.shell.office.lists import known_stock, record_delivery
+from mesh.shell.office.lists import plan_delivery, record_delivery
+from mesh.shell.office.state import OfficeState, load_office
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.stock import read_stock
+from mesh.views.lists.bar_names import BarNames
+from mesh.views.lists.catalogue import product_name
 
 
 @click.group()
@@ -28,39 +35,73 @@ def stock() -> None:
 @click.argument("delivery", type=FILE)
 @venue_option
 @click.option("--again", is_flag=True, help="Record the delivery even if an identical one is already recorded.")
+@dry_run_option
+@yes_option
 @network_options
-def deliver(
-    delivery: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, again: bool, mdns: bool
-) -> None:
-    """Record the stock movements in the CSV file DELIVERY.
+def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: bool, **network: Any) -> None:
+    """Record the stock movements in DELIVERY, a CSV, .xlsx or .ods file.
 
     The header row must have the columns bar (device name), product (as in the price list) and number. A negative number
-    removes stock. Importing the same list twice records it once, unless --again is given.
+    removes stock. Importing the same list twice records it once, unless --again is given. An unknown bar causes a
+    warning, which you must confirm on a terminal.
 
     \b
     Examples:
       tapmesh stock deliver stock.csv --venue ./event
       tapmesh stock deliver stock.csv --venue ./event --again
     """
+    dialogue = ImportDialogue(dry_run, yes)
     with exit_on_error():
-        current = trio.run(known_stock, venue)
-        if not current.products:
-            raise LocalError(
-                "there is no price list yet to look the products up in: nothing was recorded. See 'tapmesh catalogue "
-                "publish --help'"
-            )
         data = read_file(delivery, bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
-        quantities = read_stock(data, current.products, [*current.bars, *(bar for bar, _ in current.delivered)])
-        if not trio.run(partial(record_delivery, venue, quantities, again=again)):
+        office = trio.run(partial(load_office, venue, read_only=dry_run))
+        registers = office.read_bar_names()
+        quantities = _read_quantities(office, registers, data, dialogue)
+        bars = sorted({bar for bar, _ in quantities})
+        is_new = plan_delivery(office, quantities, again=again) is not None
+        if is_new:
+            dialogue.print_lines(_describe_movements(office, quantities))
+            if warnings := [f"WARNING: {registers.describe_unknown(bar)}." for bar in bars if bar not in registers]:
+                dialogue.print_lines(warnings)
+                dialogue.confirm("Record this delivery")
+            if dry_run:
+                dialogue.end_dry_run()
+                return
+        if not (is_new and trio.run(partial(record_delivery, venue, quantities, again=again))):
             echo("This was recorded before, so nothing changed. For a repeat delivery, add --again.")
             return
-        bars = sorted({bar for bar, _ in quantities})
         lines = "1 line" if len(quantities) == 1 else f"{len(quantities)} lines"
         echo(f"Recorded {lines}, for {', '.join(bars)}.")
-        if unknown := [bar for bar in bars if bar not in current.bars]:
+        enrolled = _enrolled_bars(office)
+        if unknown := [bar for bar in bars if bar not in enrolled]:
             echo(f"No bar has this name yet; a device enrolled under it gets that stock: {', '.join(unknown)}.")
         if_unreached = "No device was reached, so the settlement service has not received the delivery yet"
-        try_publish(venue, peers, interface, mdns=mdns, subject="deliveries", if_unreached=if_unreached)
+        try_publish(venue, **network, subject="deliveries", if_unreached=if_unreached)
+
+
+def _read_quantities(
+    office: OfficeState, registers: BarNames, data: bytes, dialogue: ImportDialogue
+) -> dict[tuple[str, int], int]:
+    catalogue = office.views.catalogue.current()
+    if catalogue is None:
+        raise LocalError(
+            "there is no price list yet to look the products up in: nothing was recorded. See 'tapmesh catalogue "
+            "publish --help'"
+        )
+    products = {product.name: product.number for product in catalogue.products}
+    spellings = office.views.stock.bar_names([*_enrolled_bars(office), *registers])
+    return read_stock(data, products, list(spellings.values()), note=dialogue.note)
+
+
+def _enrolled_bars(office: OfficeState) -> list[str]:
+    """Return the names of all devices that sell or have sold."""
+    return [device.name for device in office.views.devices.all() if device.roles & SELLING]
+
+
+def _describe_movements(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Iterator[str]:
+    delivered = office.views.stock.delivered()
+    for (bar, product), quantity in quantities.items():
+        before, name = delivered.get((folded_name(bar), product), 0), product_name(office.views.catalogue, product)
+        yield f"{bar}: {quantity:+} {name}; delivered in total {before + quantity}, was {before}"
 
 
 @stock.command()
@@ -71,8 +112,13 @@ def show(venue: Path) -> None:
     For the remaining stock, use 'tapmesh settlement stock'.
     """
     with exit_on_error():
-        current = trio.run(known_stock, venue)
-        if not current.delivered:
-            echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
-        for (bar, product), quantity in sorted(current.delivered.items()):
-            echo(f"{bar:<24}  {product:<32}  {quantity:>7}")
+        office = trio.run(load_office, venue)
+    bars = office.views.stock.bar_names(_enrolled_bars(office))
+    delivered = {
+        (bars[bar], product_name(office.views.catalogue, product)): quantity
+        for (bar, product), quantity in office.views.stock.delivered().items()
+    }
+    if not delivered:
+        echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
+    for (bar, product), quantity in sorted(delivered.items()):
+        echo(f"{bar:<24}  {product:<32}  {quantity:>7}")

@@ -10,7 +10,7 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
-from mesh.commands.join import codes, enrol_from_csv, root, welcome
+from mesh.commands.join import codes, enrol_from_list, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
@@ -132,10 +132,11 @@ def init(
 @click.option("--request", type=FILE, help="Request file from 'tapmesh device request'.")
 @click.option("--out", type=FILE, help="Response file to create, for 'tapmesh device accept'.")
 @click.option("--device", "directory", type=DIRECTORY, help="Create and enrol a device in this local directory.")
-@click.option("--from", "source", type=FILE, help="CSV file of devices, with the columns name, roles and zone.")
+@click.option("--from", "source", type=FILE, help="CSV, .xlsx or .ods file with the columns name, roles and zone.")
 @click.option("--page", type=FILE, help="With --from: create a printable HTML page of QR codes.")
 @click.option("--hours", type=click.FloatRange(min=0, min_open=True), help="With --from: hours until the codes expire.")
 @click.option("--new-codes", is_flag=True, help="With --from: replace unused codes.")
+@click.option("--dry-run", is_flag=True, help="With --from: only check the list and show who would get a code.")
 def enrol_command(
     name: str | None,
     roles: tuple[str, ...],
@@ -158,11 +159,12 @@ def enrol_command(
     granted = frozenset(map(Role, roles))
     paths = (request, out, directory)
     with exit_on_error():
-        sync_registry(venue)
         match name, bulk["source"]:
             case None, Path() as source if not granted and paths == (None, None, None):
-                enrol_from_csv(venue, source, bulk["page"], bulk["hours"], anew=bulk["new_codes"])
-            case str(), None if granted and not (bulk["page"] or bulk["hours"] or bulk["new_codes"]):
+                page, hours = bulk["page"], bulk["hours"]
+                enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
+            case str(), None if granted and not any(bulk.values()):
+                sync_registry(venue)
                 _enrol_one(plain_name(name), granted, venue, paths)
             case _:
                 raise BadEnrolmentOptions(

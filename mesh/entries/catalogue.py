@@ -17,6 +17,7 @@ from dataclasses import asdict, astuple, dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
+from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.fields import UINT32_MAX, is_digest_list, is_int_in
@@ -71,6 +72,10 @@ class Product:
                 return price
         return self.price_minor
 
+    def is_sold_at(self, bar: str) -> bool:
+        """Return True if the register with this name offers the product. Letter case is ignored."""
+        return not self.bars or folded_name(bar) in map(folded_name, self.bars)
+
     @property
     def is_simple(self) -> bool:
         """True if version 1 of the format can represent the product."""
@@ -101,7 +106,7 @@ class Catalogue:
     def at(self, bar: str) -> Catalogue:
         """Return the list restricted to one register's products and all deposit items. The digest is unchanged."""
         deposits = self.deposits
-        sold = (product for product in self.products if not product.bars or bar in product.bars or product in deposits)
+        sold = (product for product in self.products if product.is_sold_at(bar) or product in deposits)
         return replace(self, products=tuple(sold))
 
     def product(self, number: int) -> Product | None:
@@ -171,7 +176,7 @@ def _parse_timed_price(value: Value) -> tuple[int, int, int]:
 
 def _product_value(product: Product) -> list[Value]:
     hours: list[Value] = [list(hour) for hour in product.hours]
-    return [*astuple(product)[:-2], hours, list(product.bars)]
+    return [*astuple(replace(product, hours=(), bars=()))[:-2], hours, list(product.bars)]
 
 
 def _show(catalogue: Catalogue) -> dict[str, DisplayValue]:

@@ -29,19 +29,18 @@ from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.core.text import decode_text
-from mesh.entries.catalogue import Catalogue
 from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY
-from mesh.shell.office.lists import known_prices, record_prices
+from mesh.shell.office.lists import record_prices
 from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.shell.system.files import read_file, rename_into_place, sync_directory, write_new_file
+from mesh.shell.system.files import read_file, rename_into_place, require_creatable, sync_directory, write_new_file
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.spreadsheets.prices import PriceRow
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
@@ -87,12 +86,18 @@ def require_stall(directory: Path) -> None:
         raise NoStall(f"there is no stall in {directory}: check the path. Nothing was changed")
 
 
+def check_new_stall(directory: Path, name: str) -> None:
+    """Raise `LocalError` if a stall with this name cannot be created in `directory`."""
+    if (problem := check_device_name(name)) is not None:
+        raise StallNotCreated(f"invalid stall name {name!r}: {problem}. Nothing was created")
+    require_creatable(directory)
+
+
 async def make_stall(
     directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow], cash_rounding_minor: int = NO_ROUNDING
 ) -> None:
     """Create a stall atomically. Without `prices`, staff enter amounts manually."""
-    if (problem := check_device_name(name)) is not None:
-        raise StallNotCreated(f"invalid stall name {name!r}: {problem}. Nothing was created")
+    check_new_stall(directory, name)
     with _staging_directory(directory) as staging:
         register, office = staging / "stall", staging / "stall" / OFFICE
         request = make_device(register, name)
@@ -216,11 +221,10 @@ def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
         return False
 
 
-async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> Catalogue:
+async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> None:
     """Replace the price list, even while the register runs. Idempotent: repeat it after an interruption."""
-    catalogue = await record_prices(directory / OFFICE, prices)
+    await record_prices(directory / OFFICE, prices)
     await _update_register(directory)
-    return catalogue
 
 
 async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
@@ -238,23 +242,3 @@ async def _update_register(directory: Path) -> None:
         import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
     except StoreInUse:
         submit_bootstrap(directory, data)
-
-
-async def current_prices(directory: Path) -> tuple[Currency, Catalogue | None]:
-    existing = await known_prices(directory / OFFICE)
-    return existing.currency, next(iter(existing.lists), None)
-
-
-def price_changes(before: Catalogue | None, after: Catalogue, currency: Currency) -> Iterator[str]:
-    """Yield one line for each added, changed or removed product."""
-    existing = {} if before is None else {product.number: product for product in before.products}
-    for product in after.products:
-        previous, price = existing.pop(product.number, None), currency.format(product.price_minor)
-        if previous is None:
-            yield f"new: {product.name}, {price}"
-        elif previous.price_minor != product.price_minor:
-            yield f"{product.name}: {price}, was {currency.format(previous.price_minor)}"
-        elif previous != product:
-            yield f"{product.name}: {price} as before, with a new name, VAT, category, deposit or time-based price"
-    for product in existing.values():
-        yield f"not sold any more: {product.name}"

@@ -66,6 +66,15 @@ class QuotaExhausted(LocalError):
     """An edit was refused because the rest of the manager's quota is reserved; nothing was written."""
 
 
+def require_edit_quota(usage: Usage) -> None:
+    """Raise :class:`QuotaExhausted` if a manager with this usage may make no more edits."""
+    if usage.share >= QUOTA_STOP_SHARE:
+        raise QuotaExhausted(
+            f"{usage.device.name} has nearly used up its quota ({usage.figures()}); nothing was changed. The "
+            f"rest is reserved for enrolling and revoking devices. Make further edits with another manager"
+        )
+
+
 class Device:
     """An open device; create it with :func:`open_device`.
 
@@ -169,11 +178,8 @@ class Device:
         `also` runs in the same own.db transaction, for data that must commit atomically with the entry.
         Raises :class:`QuotaExhausted` for an office edit when the quota is nearly used up.
         """
-        if kind in _OFFICE_EDITS and (usage := self.usage(lane)).share >= QUOTA_STOP_SHARE:
-            raise QuotaExhausted(
-                f"{self.certificate.name} has nearly used up its quota ({usage.figures()}); nothing was changed. The "
-                f"rest is reserved for enrolling and revoking devices. Make further edits with another manager"
-            )
+        if kind in _OFFICE_EDITS:
+            require_edit_quota(self.usage(lane))
         return await self.with_pen(lambda writer: writer.append(lane, kind, body, also=also))
 
     async def open_lane(self, lane: Lane) -> bytes:

@@ -51,6 +51,8 @@ class InvitationResult:
     standing: join.JoinCodeStatus
     joined_as: join.DeviceAssignment | None = None
     """The actual name, roles and zone of a device that has already joined."""
+    needs_code: bool = False
+    """Set only by :func:`plan_invitations`, for a device that would get a code."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,28 +72,23 @@ class JoinOffice:
 
     def lines(self) -> list[join.JoinSheetLine]:
         """Return the latest code record for each name."""
-        sheets = (self.authority.directory / SHEETS_DIRECTORY).glob("[0-9]*.cbor")
-        return join.newest_lines(join.parse_sheet(_read_sheet(path)) for path in sorted(sheets))
+        return read_code_records(self.authority)
 
     def invite(
         self, assignments: Sequence[join.DeviceAssignment], *, until_s: int | None, now_s: float, anew: bool
     ) -> list[InvitationResult]:
         """Issue codes to the devices that need one. With `anew`, also replace codes that are still valid."""
-        self.authority.require_up_to_date()
-        issued = self.authority.active_devices()
-        known = {record.place.name: record for record in self.lines()}
         pin = welcome_pin(self.welcome)
         results: list[InvitationResult] = []
         records: list[join.JoinSheetLine] = []
-        for assignment in assignments:
-            record = known.get(assignment.name)
-            state = _code_status(assignment, record, issued, now_s)
-            if state is join.JoinCodeStatus.JOINED or (state is join.JoinCodeStatus.OPEN and not anew):
-                results.append(InvitationResult(assignment, None, state, _joined_as(assignment, record, issued)))
+        for planned in plan_invitations(self.authority, assignments, now_s=now_s, anew=anew):
+            if not planned.needs_code:
+                results.append(planned)
                 continue
             secret = secrets.token_bytes(SECRET_BYTES)
-            records.append(join.JoinSheetLine(assignment, secret_digest(self.authority.root.venue_id, secret), until_s))
-            results.append(InvitationResult(assignment, JoinCode(pin, secret), join.JoinCodeStatus.OPEN))
+            digest = secret_digest(self.authority.root.venue_id, secret)
+            records.append(join.JoinSheetLine(planned.place, digest, until_s))
+            results.append(InvitationResult(planned.place, JoinCode(pin, secret), join.JoinCodeStatus.OPEN))
         if records:
             self._write_sheet(records)
         return results
@@ -136,18 +133,50 @@ class JoinOffice:
     def _write_sheet(self, records: list[join.JoinSheetLine]) -> None:
         directory = self.authority.directory / SHEETS_DIRECTORY
         directory.mkdir(mode=0o700, exist_ok=True)
-        numbers = [int(path.stem) for path in directory.glob("[0-9]*.cbor")]
-        number = max(numbers, default=0) + 1
-        if number > JOIN_SHEETS_MAX:
-            raise TooManySheets(
-                f"this event has reached the limit of {JOIN_SHEETS_MAX} join code sheets; no codes were created"
-            )
+        number = _next_sheet_number(self.authority)
         try:
             write_new_file(directory / f"{number:04}.cbor", join.encode_sheet(records), private=True)
         except AlreadyExists as error:
             raise LocalError(
                 "another command was creating codes at the same time; no codes were created. Try again"
             ) from error
+
+
+def read_code_records(authority: Authority) -> list[join.JoinSheetLine]:
+    """Return the latest code record for each name."""
+    return join.newest_lines(join.parse_sheet(_read_sheet(path)) for path in _sheet_paths(authority))
+
+
+def plan_invitations(
+    authority: Authority, assignments: Sequence[join.DeviceAssignment], *, now_s: float, anew: bool
+) -> list[InvitationResult]:
+    """Decide which devices need a code, without issuing any. Raises what :meth:`JoinOffice.invite` would."""
+    authority.require_up_to_date()
+    issued = authority.active_devices()
+    known = {record.place.name: record for record in read_code_records(authority)}
+    results = []
+    for assignment in assignments:
+        record = known.get(assignment.name)
+        state = _code_status(assignment, record, issued, now_s)
+        is_provided = state is join.JoinCodeStatus.JOINED or (state is join.JoinCodeStatus.OPEN and not anew)
+        joined_as = _joined_as(assignment, record, issued)
+        results.append(InvitationResult(assignment, None, state, joined_as, needs_code=not is_provided))
+    if any(result.needs_code for result in results):
+        _next_sheet_number(authority)
+    return results
+
+
+def _sheet_paths(authority: Authority) -> list[Path]:
+    return sorted((authority.directory / SHEETS_DIRECTORY).glob("[0-9]*.cbor"))
+
+
+def _next_sheet_number(authority: Authority) -> int:
+    number = max((int(path.stem) for path in _sheet_paths(authority)), default=0) + 1
+    if number > JOIN_SHEETS_MAX:
+        raise TooManySheets(
+            f"this event has reached the limit of {JOIN_SHEETS_MAX} join code sheets; no codes were created"
+        )
+    return number
 
 
 def open_office(venue: Path) -> JoinOffice:

@@ -1,33 +1,34 @@
 """The office's lists: prices, staff, stock deliveries and vouchers.
 
-Each `known_*` function reads a list from the manager device, and each `record_*` function appends one to its control
-log, from where it replicates. A new price or staff list supersedes all that the manager knows, while deliveries add up.
-Vouchers need no entry, because registers verify their numbers with a shared key.
+Each `plan_*` function checks a list and returns what would be published, without writing. Each `record_*` function
+appends that to the manager's control log, from where it replicates. A new price or staff list supersedes all that the
+manager knows, while deliveries add up. Vouchers need no entry, because registers verify them with a shared key.
 """
 
 from __future__ import annotations
 
 import secrets
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from mesh.core.codec import Value, encode
 from mesh.core.currency import Currency
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.staff import SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
+from mesh.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
 from mesh.entries.stock import Delivery
 from mesh.errors import LocalError
-from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.shell.devices.device import Device
+from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
+from mesh.shell.devices.device import require_edit_quota
 from mesh.shell.office.authority import open_manager
-from mesh.shell.office.venue import NoDocument
+from mesh.shell.office.state import OfficeState
 from mesh.spreadsheets.prices import PriceRow
 from mesh.spreadsheets.staff import StaffRow
-from mesh.views.config.automerge_document import FiscalCountry
 from mesh.views.lists.catalogue import product_name
 from mesh.views.lists.numbering import stable_numbers
 from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
@@ -35,54 +36,74 @@ from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_numbe
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000
 """The number of four-digit PINs without a leading zero."""
-_PRICES_TOO_LARGE: Final = (
-    "the product names and categories exceed the total size limit; nothing was published. Shorten them"
-)
-_STAFF_TOO_LARGE: Final = "the names exceed the total size limit; nothing was published. Shorten them"
-_DELIVERY_TOO_LARGE: Final = "the bar names exceed the total size limit; nothing was recorded. Split the list in two"
+_PIN_TO_GENERATE: Final = bytes(HASH_BYTES)
+"""Placeholder for a PIN's hash in a planned staff list."""
 
 
 class ListRejected(LocalError):
     """A list is too large or inconsistent; nothing was changed."""
 
 
-async def _publish(device: Device, kind: Kind, body: bytes, too_large_message: str) -> None:
+def _require_fit(body: bytes, advice: Callable[[], str]) -> None:
     if len(body) > ENTRY_BODY_BYTES_MAX:
-        raise ListRejected(too_large_message)
-    await device.append(Lane.CONTROL, kind, body)
+        raise ListRejected(
+            f"the list needs {len(body)} bytes, but the total size limit is {ENTRY_BODY_BYTES_MAX}; nothing was "
+            f"published. {advice()}"
+        )
 
 
 # -- Prices ------------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class KnownPrices:
-    """The current price lists. There are several only if managers published concurrently."""
-
-    currency: Currency
-    lists: tuple[Catalogue, ...]
-    fiscal: FiscalCountry | None = None
-    """The country whose tax authority receives each sale."""
-
-
-async def known_prices(venue: Path) -> KnownPrices:
-    async with open_manager(venue) as device:
-        document = device.venue.document()
-        if document is None:
-            raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
-        return KnownPrices(document.currency, tuple(device.views.catalogue.rivals()), document.fiscal)
+def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
+    """Return the list that would be published, which is the current one if nothing changes."""
+    current = office.views.catalogue.rivals()
+    catalogue = build_catalogue(rows, current, office.views.catalogue.known())
+    if current != [catalogue]:
+        require_edit_quota(office.usage)
+    return catalogue
 
 
 async def record_prices(venue: Path, rows: Sequence[PriceRow]) -> Catalogue:
     """Publish a price list and return it. Idempotent."""
     async with open_manager(venue) as device:
-        before = device.views.catalogue.rivals()
-        products = assign_numbers(rows, device.views.catalogue.known())
-        if len(before) == 1 and before[0].products == products:
-            return before[0]
-        body = Catalogue(products, tuple(catalogue.digest for catalogue in before)).encode()
-        await _publish(device, Kind.CATALOGUE, body, _PRICES_TOO_LARGE)
+        catalogue = plan_prices(OfficeState.of(venue, device), rows)
+        if device.views.catalogue.rivals() != [catalogue]:
+            await device.append(Lane.CONTROL, Kind.CATALOGUE, catalogue.encode())
+    return catalogue
+
+
+def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], known: Sequence[Catalogue]) -> Catalogue:
+    """Return the list that replaces the `current` ones, or raise :class:`ListRejected` if devices would reject it."""
+    products = assign_numbers(rows, known)
+    if len(current) == 1 and current[0].products == products:
+        return current[0]
+    for product in products:
+        if len(longest := max(product.bars, key=len, default="")) > NAME_CHARS_MAX:
+            raise ListRejected(
+                f"{product.name} has a bar whose name exceeds {NAME_CHARS_MAX} characters: "
+                f"{longest[:NAME_CHARS_MAX]!r}...; nothing was published. Separate the bars with commas"
+            )
+    body = Catalogue(products, tuple(catalogue.digest for catalogue in current)).encode()
+    _require_fit(body, partial(_describe_sizes, products))
     return decode_catalogue(body)
+
+
+def _describe_sizes(products: Sequence[Product]) -> str:
+    """Name the columns that take the most space, with the remedy for the largest."""
+    columns: dict[tuple[str, str], list[Value]] = {
+        ("product names", "Shorten the names"): [product.name for product in products],
+        ("categories", "Shorten the categories"): [product.category for product in products if product.category],
+        ("bars", "Leave the column 'bars' empty for products that most bars sell"): [
+            list(product.bars) for product in products if product.bars
+        ],
+        ("prices by the hour", "Leave those cells empty where the regular price applies"): [
+            list(map(list, product.hours)) for product in products if product.hours
+        ],
+    }
+    sizes = sorted(((len(encode(values)), *key) for key, values in columns.items() if values), reverse=True)
+    shares = ", ".join(f"{column} take {size} bytes" for size, column, _ in sizes)
+    return f"Of these, {shares}. {sizes[0][2]}, or list fewer products"
 
 
 def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
@@ -103,34 +124,29 @@ def _product(row: PriceRow, numbers: Mapping[str, int]) -> Product:
 # -- Staff -------------------------------------------------------------------------------------------------------------
 
 
-async def known_staff(venue: Path) -> StaffList | None:
-    async with open_manager(venue) as device:
-        return device.views.staff.current()
-
-
-async def record_staff(venue: Path, people: Sequence[StaffRow]) -> tuple[StaffList, dict[str, str]]:
-    """Publish a staff list, and return it with the supplied and generated PINs by name.
+def plan_staff(office: OfficeState, people: Sequence[StaffRow]) -> StaffList:
+    """Return the list that would be published, which is the current one if nothing changes. Generates no PINs.
 
     Cashiers keep their PINs unless the list has new ones. One who returns gets the old number and a new PIN.
     """
-    async with open_manager(venue) as device:
-        current_lists = device.views.staff.rivals()
-        before = current_lists[0] if current_lists else StaffList(secrets.token_bytes(SALT_BYTES), ())
-        published = ((one.number, one.name) for staff in device.views.staff.known() for one in staff.cashiers)
-        numbers = stable_numbers((person.name for person in people), published)
-        hashes, pins = _assign_pins(people, before)
-        cashiers = tuple(Cashier(numbers[one.name.casefold()], one.name, hashes[one.name]) for one in people)
-        if len(current_lists) == 1 and before.cashiers == cashiers:
-            return before, {}
-        body = StaffList(before.salt, cashiers, tuple(staff.digest for staff in current_lists)).encode()
-        await _publish(device, Kind.STAFF, body, _STAFF_TOO_LARGE)
-    return decode_staff(body), pins
+    current = office.views.staff.rivals()
+    before = current[0] if current else StaffList(secrets.token_bytes(SALT_BYTES), ())
+    published = ((one.number, one.name) for staff in office.views.staff.known() for one in staff.cashiers)
+    numbers = stable_numbers((person.name for person in people), published)
+    cashiers = tuple(Cashier(numbers[person.name.casefold()], person.name, _PIN_TO_GENERATE) for person in people)
+    planned = StaffList(before.salt, cashiers, tuple(staff.digest for staff in current))
+    _require_fit(planned.encode(), lambda: "Shorten the names")  # Before hashing, which takes 20 ms for each PIN.
+    hashes = _known_hashes(people, before)
+    cashiers = tuple(replace(cashier, hash=hashes.get(cashier.name, cashier.hash)) for cashier in cashiers)
+    if len(current) == 1 and before.cashiers == cashiers:
+        return before
+    require_edit_quota(office.usage)
+    return replace(planned, cashiers=cashiers)
 
 
-def _assign_pins(people: Sequence[StaffRow], before: StaffList) -> tuple[dict[str, bytes], dict[str, str]]:
-    """Return everyone's PIN hash, and the supplied and generated PINs, by name. Raise if two people would share one."""
+def _known_hashes(people: Sequence[StaffRow], before: StaffList) -> dict[str, bytes]:
+    """Return the hashes of the supplied and retained PINs by name. Raise if two people would share one."""
     retained = {cashier.name.casefold(): cashier.hash for cashier in before.cashiers}
-    pins = {person.name: person.pin for person in people if person.pin}
     owners = dict[bytes, str]()
     for person in people:
         hashed = hash_pin(person.pin, before.salt) if person.pin else retained.get(person.name.casefold())
@@ -139,51 +155,42 @@ def _assign_pins(people: Sequence[StaffRow], before: StaffList) -> tuple[dict[st
                 f"{owners[hashed]} and {person.name} would have the same PIN, because an empty cell keeps the current "
                 "one. Nothing was published: give one of them another PIN and try again"
             )
-    for person in people:
-        while person.name not in owners.values():
-            pins[person.name] = str(_PIN_MIN + secrets.randbelow(_PINS))
-            owners.setdefault(hash_pin(pins[person.name], before.salt), person.name)
-    return {name: hashed for hashed, name in owners.items()}, pins
+    return {name: hashed for hashed, name in owners.items()}
+
+
+async def record_staff(venue: Path, people: Sequence[StaffRow]) -> tuple[StaffList, dict[str, str]]:
+    """Publish a staff list, and return it with the supplied and generated PINs by name."""
+    async with open_manager(venue) as device:
+        planned = plan_staff(OfficeState.of(venue, device), people)
+        if device.views.staff.rivals() == [planned]:
+            return planned, {}
+        pins = {person.name: person.pin for person in people if person.pin}
+        taken = {_PIN_TO_GENERATE, *(cashier.hash for cashier in planned.cashiers)}
+        cashiers = []
+        for cashier in planned.cashiers:
+            hashed = cashier.hash
+            if hashed == _PIN_TO_GENERATE:
+                while hashed in taken:
+                    pins[cashier.name] = str(_PIN_MIN + secrets.randbelow(_PINS))
+                    hashed = hash_pin(pins[cashier.name], planned.salt)
+                taken.add(hashed)
+            cashiers.append(replace(cashier, hash=hashed))
+        body = replace(planned, cashiers=tuple(cashiers)).encode()
+        await device.append(Lane.CONTROL, Kind.STAFF, body)
+    return decode_staff(body), pins
 
 
 # -- Stock -------------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class KnownStock:
-    """Delivery totals, and the products and bars that a delivery may name."""
-
-    products: Mapping[str, int]
-    """Product name -> number in the current price list."""
-    bars: tuple[str, ...]
-    """Names of devices that sell."""
-    delivered: Mapping[tuple[str, str], int]
-    """(bar, product name) -> quantity."""
-
-
-async def known_stock(venue: Path) -> KnownStock:
-    async with open_manager(venue) as device:
-        views = device.views
-        catalogue = views.catalogue.current()
-        products = {} if catalogue is None else {product.name: product.number for product in catalogue.products}
-        bars = dict.fromkeys(seller.name for seller in views.devices.all() if seller.roles & SELLING)
-        names = views.stock.bar_names(bars)
-        delivered = {
-            (names[bar], product_name(views.catalogue, product)): number
-            for (bar, product), number in views.stock.delivered().items()
-        }
-        return KnownStock(products, tuple(bars), delivered)
-
-
-async def stranded_stock_warnings(venue: Path, before: Iterable[Catalogue], after: Catalogue) -> list[str]:
-    """Return a warning for each delivered product that `after` has dropped or renamed since the lists `before`."""
-    names = {product.number: product.name for catalogue in before for product in catalogue.products}
+def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
+    """Return a warning for each delivered product that the list `after` drops or renames."""
+    names = {one.number: one.name for catalogue in office.views.catalogue.rivals() for one in catalogue.products}
     deliveries = defaultdict[int, list[str]](list)
-    async with open_manager(venue) as device:
-        bars = device.views.stock.bar_names(())
-        for (bar, product), quantity in device.views.stock.delivered().items():
-            if quantity and product in names and after.product(product) is None:
-                deliveries[product].append(f"{quantity} to {bars[bar]}")
+    bars = office.views.stock.bar_names(())
+    for (bar, product), quantity in office.views.stock.delivered().items():
+        if quantity and product in names and after.product(product) is None:
+            deliveries[product].append(f"{quantity} to {bars[bar]}")
     return [
         f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)}). "
         "Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed it, "
@@ -192,26 +199,35 @@ async def stranded_stock_warnings(venue: Path, before: Iterable[Catalogue], afte
     ]
 
 
+def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int], *, again: bool) -> Delivery | None:
+    """Check quantities by (bar, product number). Return None for a duplicate delivery, unless `again` is set."""
+    stock = office.views.stock
+    places = Delivery(quantities).places
+    repeats = [delivery.again for delivery in stock.deliveries() if delivery.places == places]
+    if repeats and not again:
+        return None
+    delivered = stock.delivered()
+    for (bar, product), quantity in quantities.items():
+        available = delivered.get((folded_name(bar), product), 0)
+        if available + quantity < 0:
+            name = product_name(office.views.catalogue, product)
+            raise ListRejected(
+                f"cannot remove {-quantity} {name} from {bar}: only {available} were delivered there. Nothing was "
+                "recorded: correct the list and try again"
+            )
+    delivery = Delivery(quantities, max(repeats, default=-1) + 1)
+    _require_fit(delivery.encode(), lambda: "Each line holds its bar's name. Split the list in two")
+    require_edit_quota(office.usage)
+    return delivery
+
+
 async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int], *, again: bool) -> bool:
-    """Publish quantities by (bar, product number). Return False for a duplicate delivery, unless `again` is set."""
+    """Publish a delivery. Return False if it is a duplicate; see :func:`plan_delivery`."""
     async with open_manager(venue) as device:
-        stock, catalogue = device.views.stock, device.views.catalogue
-        places = Delivery(quantities).places
-        repeats = [delivery.again for delivery in stock.deliveries() if delivery.places == places]
-        if repeats and not again:
-            return False
-        delivered = stock.delivered()
-        for (bar, product), quantity in quantities.items():
-            available = delivered.get((folded_name(bar), product), 0)
-            if available + quantity < 0:
-                name = product_name(catalogue, product)
-                raise ListRejected(
-                    f"cannot remove {-quantity} {name} from {bar}: only {available} were delivered there. Nothing was "
-                    "recorded: correct the list and try again"
-                )
-        body = Delivery(quantities, max(repeats, default=-1) + 1).encode()
-        await _publish(device, Kind.STOCK, body, _DELIVERY_TOO_LARGE)
-        return True
+        delivery = plan_delivery(OfficeState.of(venue, device), quantities, again=again)
+        if delivery is not None:
+            await device.append(Lane.CONTROL, Kind.STOCK, delivery.encode())
+        return delivery is not None
 
 
 # -- Vouchers ----------------------------------------------------------------------------------------------------------

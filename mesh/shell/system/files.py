@@ -101,6 +101,13 @@ def require_absent(path: Path) -> None:
         raise AlreadyExists(f"{path} already exists; choose another name. Nothing was changed")
 
 
+def require_creatable(path: Path) -> None:
+    """Raise `LocalError` if `path` exists, or its directory is missing or not writable."""
+    require_absent(path)
+    if not (path.parent.is_dir() and os.access(path.parent, os.W_OK | os.X_OK)):
+        raise LocalError(f"cannot create {path}: {path.parent} is not a writable directory. Nothing was changed")
+
+
 def rename_into_place(partial: Path, directory: Path) -> None:
     """Durably move a completed directory to its final name, which must not exist."""
     require_absent(directory)

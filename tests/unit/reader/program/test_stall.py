@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from mesh.core.currency import Currency
-from mesh.entries.catalogue import Catalogue, Product
 from mesh.shell.doctor import network
 from mesh.shell.doctor.checks import ExaminedDevice, Severity
+from mesh.shell.office.state import load_office
 from mesh.shell.service.settings import BadSettings
 from mesh.spreadsheets.prices import read_prices
 from reader.program import stall
@@ -39,8 +39,11 @@ async def test_interrupted_creation_is_cleaned_up_and_can_be_retried(tmp_path, m
     assert exists(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
     await stall.make_stall(directory, "Marie", EUR, PRICES)
     assert not exists(tmp_path, ".stall.partial") and stall.is_stall(directory)
-    currency, sold = await stall.current_prices(directory)
-    assert currency == EUR and sold is not None and [product.name for product in sold.products] == ["Beer"]
+    office = await load_office(directory / stall.OFFICE)
+    sold = office.views.catalogue.current()
+    assert (
+        office.config.currency == EUR and sold is not None and [product.name for product in sold.products] == ["Beer"]
+    )
 
 
 async def test_two_programs_do_not_make_one_stall(tmp_path):
@@ -80,22 +83,6 @@ def test_updating_a_setting_preserves_other_lines(before, after):
 def test_unusual_toml_is_not_rewritten():
     with pytest.raises(BadSettings, match='write printer = "new" into it'):
         stall.set_toml_values('"printer" = "old"\n', {"printer": "new"})
-
-
-def test_price_changes_are_listed():
-    before = Catalogue(
-        (Product(1, "Beer", "", 650, 2000), Product(2, "Fries", "", 435, 1000), Product(3, "Tea", "", 2, 0))
-    )
-    after = Catalogue(
-        (Product(1, "Beer", "", 700, 2000), Product(2, "Fries", "", 435, 2000), Product(4, "Ice", "", 1, 0))
-    )
-    assert list(stall.price_changes(before, after, EUR)) == [
-        "Beer: EUR 7.00, was EUR 6.50",
-        "Fries: EUR 4.35 as before, with a new name, VAT, category, deposit or time-based price",
-        "new: Ice, EUR 0.01",
-        "not sold any more: Tea",
-    ]
-    assert list(stall.price_changes(after, after, EUR)) == []
 
 
 async def test_doctor_skips_the_network_checks_for_a_stall(tmp_path, monkeypatch):

@@ -28,6 +28,7 @@ from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.table import validation_error
 from mesh.errors import PeerError
 from mesh.shell.office.lists import record_delivery, record_prices, stranded_stock_warnings
+from mesh.shell.office.state import load_office
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import BadStock, read_stock
 from mesh.views.device_views import DeviceViews
@@ -211,9 +212,9 @@ async def test_renamed_product_warns_and_regains_its_stock_with_its_name(tmp_pat
         text = "product,price\n" + "".join(f"{name},4\n" for name in names)
         return await record_prices(tmp_path, read_prices(text.encode(), Currency("EUR", 2)))
 
-    first = await publish("Fries", "Wine", "Beer")
+    await publish("Fries", "Wine", "Beer")
     await record_delivery(tmp_path, {("Bar A", 3): 10, ("Bar B", 3): 5, ("Bar A", 1): 7}, again=False)
-    (warning,) = await stranded_stock_warnings(tmp_path, [first], await publish("Fries"))
+    (warning,) = stranded_stock_warnings(await load_office(tmp_path), await publish("Fries"))
     assert "Beer is no longer on the price list, but has stock (delivered: 10 to Bar A, 5 to Bar B)" in warning
     assert [product.number for product in (await publish("Beer 50 cl", "Beer")).products] == [4, 3]
 

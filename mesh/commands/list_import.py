@@ -1,0 +1,52 @@
+"""What the commands that take a list have in common: notes, warnings, confirmation and `--dry-run`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+
+import click
+
+from mesh.errors import LocalError
+
+dry_run_option = click.option("--dry-run", is_flag=True, help="Only check the list and show what would change.")
+yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation after a warning.")
+
+
+class NotConfirmed(LocalError):
+    """The operator declined a list after a warning; nothing was changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImportDialogue:
+    """The exchange with the operator about one list."""
+
+    dry_run: bool = False
+    yes: bool = False
+    use_stderr: bool = False
+    """Set if standard output carries only JSON."""
+
+    def print(self, line: str) -> None:
+        click.echo(line, err=self.use_stderr)
+
+    def print_lines(self, lines: Iterable[str]) -> None:
+        for line in lines:
+            self.print(line)
+
+    def note(self, sentence: str) -> None:
+        """Report something that was assumed or not used."""
+        self.print(f"Note: {sentence}")
+
+    def confirm(self, action: str) -> None:
+        """Ask whether to `action` despite the warnings, or raise :class:`NotConfirmed`. Scripts are never asked."""
+        if self.dry_run or self.yes or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+            return
+        with suppress(click.Abort):  # Ctrl-C and Ctrl-D decline.
+            if click.confirm(f"{action} anyway?", err=self.use_stderr):
+                return
+        raise NotConfirmed("not confirmed, so nothing was published or changed. Correct the list and try again")
+
+    def end_dry_run(self) -> None:
+        self.print("Dry run: nothing was published or changed. To go ahead, repeat the command without --dry-run.")

@@ -1,0 +1,112 @@
+"""Creating or updating a stall from the command line. Everything is checked and confirmed before the first write."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.commands.list_import import ImportDialogue
+from mesh.commands.price_import import preview_first_prices, preview_prices
+from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
+from mesh.core.currencies import known_currency
+from mesh.core.currency import Currency
+from mesh.core.device_name import plain_name
+from mesh.errors import LocalError
+from mesh.limits import PRICES_CSV_BYTES_MAX
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.state import load_office
+from mesh.shell.system.files import read_file
+from mesh.spreadsheets.prices import PriceRow
+from reader.program.stall import OFFICE, NoStall, change_cash_rounding, change_prices, check_new_stall, make_stall
+
+
+class StallMismatch(LocalError):
+    """The given name or currency differs from the existing stall's; nothing was changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class StallSetup:
+    """The options as given on the command line; None where one was omitted."""
+
+    name: str | None = None
+    prices: Path | None = None
+    currency: str | None = None
+    rounding: str | None = None
+
+
+def create_stall(directory: Path, setup: StallSetup, default_currency: str, dialogue: ImportDialogue) -> None:
+    if setup.name is None:
+        raise NoStall(
+            f"there is no stall in {directory} yet. To create one, give its name: tapmesh stall open {directory} "
+            "--name 'Crêpes Marie'. Nothing was created"
+        )
+    name, currency = plain_name(setup.name), known_currency(setup.currency or default_currency)
+    increment = default_increment(currency) if setup.rounding is None else parse_increment(setup.rounding, currency)
+    check_new_stall(directory, name)
+    products: Sequence[PriceRow] = ()
+    if setup.prices is not None:
+        preview = preview_first_prices(currency, name, _read_price_file(setup.prices), dialogue)
+        preview.present(dialogue)
+        products = preview.rows
+    if dialogue.dry_run:
+        dialogue.print(f"{name} would be created in {directory}, with the currency {currency.code}.")
+    else:
+        trio.run(make_stall, directory, name, currency, products, increment)
+        summary = f"products: {len(products)}" if products else "without a price list you enter amounts manually"
+        dialogue.print(f"{name} is ready in {directory}; {summary}.")
+        dialogue.print(
+            f"Its currency is {currency.code} and cannot be changed later. For a different one, close the stall now,\n"
+            f"delete {directory}, and open it again with --currency."
+        )
+    if increment != NO_ROUNDING:
+        dialogue.print(_describe_rounding(increment, currency, dialogue))
+
+
+def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -> None:
+    """Check the name and currency against an existing stall, and update the prices and rounding that were given."""
+    name = load_identity(directory).certificate.name
+    if setup.name is not None and plain_name(setup.name) != name:
+        raise StallMismatch(
+            f"the stall in {directory} is called {name!r} and cannot be renamed; nothing was changed. Use "
+            "another directory for a new stall"
+        )
+    if (setup.prices, setup.currency, setup.rounding) == (None, None, None):
+        return
+    data = None if setup.prices is None else _read_price_file(setup.prices)
+    office = trio.run(partial(load_office, directory / OFFICE, read_only=dialogue.dry_run))
+    currency = office.config.currency
+    if setup.currency is not None and known_currency(setup.currency) != currency:
+        raise StallMismatch(
+            f"{name} sells in {currency.code}, which cannot be changed; nothing was changed. For another "
+            "currency make a new stall, in another directory"
+        )
+    increment = None if setup.rounding is None else parse_increment(setup.rounding, currency)
+    if data is not None:
+        preview = preview_prices(office, data, dialogue)
+        preview.present(dialogue)
+        if not dialogue.dry_run:
+            trio.run(change_prices, directory, preview.rows)
+            outcome = (
+                "Nothing changed: the stall uses this list already"
+                if preview.is_unchanged
+                else f"The stall uses {setup.prices} from now on"
+            )
+            dialogue.print(f"{outcome}. Products: {len(preview.rows)}.")
+    if increment is not None:
+        if not dialogue.dry_run:
+            trio.run(change_cash_rounding, directory, increment)
+        dialogue.print(_describe_rounding(increment, currency, dialogue))
+
+
+def _describe_rounding(increment: int, currency: Currency, dialogue: ImportDialogue) -> str:
+    if increment == NO_ROUNDING:
+        return f"Cash {'would not be' if dialogue.dry_run else 'is not'} rounded."
+    return f"Cash {'would be' if dialogue.dry_run else 'is'} rounded to {currency.format(increment)}."
+
+
+def _read_price_file(prices: Path) -> bytes:
+    return read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
