@@ -17,6 +17,7 @@ from mesh.commands.help import COMMANDS_BY_ROLE, with_examples
 from mesh.commands.output import exit_on_error
 from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
+from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.version import VERSION
 
 COMMANDS_GROUP: Final = "tapmesh.commands"
@@ -43,7 +44,8 @@ class LazyGroup(click.Group):
         if point is None:
             return super().get_command(ctx, cmd_name)
         try:
-            command = point.load()
+            with importing_without_collection():
+                command = point.load()
         except _LOAD_ERRORS as error:
             return _placeholder_command(cmd_name, f"{type(error).__name__}: {error}")
         if not isinstance(command, click.Command):

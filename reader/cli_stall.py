@@ -91,11 +91,8 @@ def open_command(
       tapmesh stall open ./crepes --name "Crêpes Marie" --prices prices.csv
       tapmesh stall open ./crepes
     """
-    # Imported late to keep --help fast.
+    # Imported late to keep --help and the refusal of a list fast.
     from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
-    from reader.program.app import ScreenOptions  # noqa: PLC0415
-    from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
-    from reader.program.run import run_reader  # noqa: PLC0415
     from reader.program.stall import drawer_is_open, is_stall, require_closed, save_settings, updated_settings  # noqa: PLC0415
     from reader.program.stall_setup import StallSetup, create_stall, update_stall  # noqa: PLC0415
 
@@ -119,6 +116,10 @@ def open_command(
         if dry_run:
             dialogue.end_dry_run()
             return
+        from reader.program.app import ScreenOptions  # noqa: PLC0415
+        from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
+        from reader.program.run import run_reader  # noqa: PLC0415
+
         greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
         def opened(address: str) -> None:

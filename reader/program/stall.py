@@ -45,7 +45,6 @@ from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.spreadsheets.prices import PriceRow
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from reader.orders.saved_order import read_register_state
-from reader.screen.page_server import LAUNCH_FILE
 
 OFFICE: Final = "office"
 ZONE: Final = "stall"
@@ -147,6 +146,8 @@ def require_closed(directory: Path) -> None:
         with lock_directory(directory):
             return
     except StoreInUse as error:
+        from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415 - the web server is slow to import
+
         raise StallInUse(
             f"the stall in {directory} is already open and keeps selling; nothing was changed. To see its page, open "
             f"{directory / LAUNCH_FILE} in the browser"

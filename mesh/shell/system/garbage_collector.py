@@ -7,7 +7,10 @@ blocking the event loop for 25 ms (experiments/001_sync_ceiling).
 from __future__ import annotations
 
 import gc
+import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, Literal, Self
 
 _GEN0_THRESHOLD: Final = 20_000
@@ -18,6 +21,23 @@ def freeze_loaded_objects() -> None:
     """Exempt all existing objects from collection, and collect less often. Call after startup."""
     gc.freeze()
     gc.set_threshold(_GEN0_THRESHOLD)
+
+
+@contextmanager
+def importing_without_collection() -> Iterator[None]:
+    """Pause collection while the block imports modules, and exempt them from later ones, including that at exit.
+
+    Modules are never garbage, and scanning them takes over a quarter of a short command's time.
+    """
+    was_enabled, modules = gc.isenabled(), len(sys.modules)
+    gc.disable()
+    try:
+        yield
+    finally:
+        if len(sys.modules) > modules:
+            gc.freeze()
+        if was_enabled:
+            gc.enable()
 
 
 class GcPauseTimer:
