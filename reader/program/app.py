@@ -145,8 +145,6 @@ class _ReaderApp:
         self._statement_times = StatementTimes(device, self._live)
         printers = [] if equipment.printing is None else [equipment.printing]
         self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
-        for printer in printers:
-            printer.on_error = self.displays.show_rejection
         self.tap_loop: TapLoop = TapLoop(
             radio, journal, venue, identity, self.displays, runtime, recorder=recorder, precedence=device.precedence
         )
@@ -160,6 +158,8 @@ class _ReaderApp:
         self._input = StaffInput(
             device, register, self._console, self._live, commands, offered, fiscal, self._closer.close
         )
+        for printer in printers:
+            printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
 
     def _obstacle(self) -> str | None:
         """Return why the register takes no new order, or None."""

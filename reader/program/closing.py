@@ -20,7 +20,7 @@ from mesh.shell.storage.own_logs import LogWriter
 from mesh.views.monitoring.shutdowns import StoppedReader
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent
-from reader.register.commands import RegisterReply
+from reader.register.reply import RegisterReply
 
 POLL_S: Final = 1.0
 UNKNOWN_NIGHT_POLL_S: Final = 30.0

@@ -5,6 +5,7 @@
     sign in 4711      sign out
     float 100         put in 20      take out 50 ice      report      count 82.50
     receipt           receipt 412    print                print 412
+    print report      print z        print z 3
     back 412          back 412 fries, 2 beer
 
 `back` produces a refund order for the checkout. The other commands leave an armed order alone.
@@ -16,8 +17,7 @@ identifier, so that a receipt of its predecessor cannot refund one of its sales.
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias
@@ -29,16 +29,12 @@ from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
-from mesh.views.lists.staff import cashier_names
-from mesh.views.register import z_report
-from mesh.views.register.day import BusinessDay
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
-from reader.orders.local_time import format_local_time
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.drawer import Drawer, RegisterError
+from reader.register.escpos import PAPER_COLUMNS
 from reader.register.own_sales import (
-    read_carried_totals,
     read_history,
     scan_own_entries,
 )
@@ -46,6 +42,8 @@ from reader.register.print_queue import PrintQueue
 from reader.register.receipt import Translate
 from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.refund_selection import RefundRequest, build_refund
+from reader.register.reply import SHEET_S, RegisterReply, notice_reply
+from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
 from reader.tap.commands import RefundOrder
 
@@ -53,26 +51,12 @@ REGISTER_HELP: Final = (
     "order 2 beer, 1 cup back, same, "
     + ", ".join(handler.example or handler.command for handler in HANDLERS_BY_COMMAND.values()),
     "sign in 4711, float 100.00, put in 20, take out 50 safe, report, count 82.50",
-    "receipt, print 412, back 412 fries",
+    "receipt, print 412, back 412 fries, print report, print z, print z 3",
 )
-SHEET_S: Final = 60.0
-"""Display time of a report or a receipt's QR code."""
-REPLY_S: Final = 5.0
-_COLUMNS: Final = 42
 _REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
 _AMOUNT_AND_NOTE: Final = re.compile(r"(\S+)(?:\s+(.*))?")
+_PRINT_REPORT: Final = re.compile(r"print (?:x|report|x[ -]?report|(?P<z>z|z[ -]?report) ?(?P<number>\d{1,20})?)")
 _RECEIPT_ID: Final = re.compile(r"(?:(?P<series>\d{1,20})-)?(?P<number>\d{1,20})")
-
-
-@dataclass(frozen=True, slots=True)
-class RegisterReply:
-    """A command's result as a JSON event (`event`, `fields`), as console `text` and as a panel."""
-
-    event: str
-    text: str
-    panel: Panel
-    seconds: float = REPLY_S
-    fields: dict[str, Json] = field(default_factory=dict)
 
 
 RegisterResult: TypeAlias = RegisterReply | RefundOrder
@@ -84,9 +68,17 @@ class Register:
     ) -> None:
         self._device, self.drawer, self._currency, self._print_queue = device, drawer, currency, print_queue
         self._issuer = ReceiptIssuer(device, currency, print_queue)
+        self._reports = RegisterReports(device, drawer, currency, print_queue)
         self.sightings = Sightings(device)
-        self.translate: Translate = str
+
+    @property
+    def translate(self) -> Translate:
         """Translation for displayed and printed receipts and reports. Standard output stays English."""
+        return self._reports.translate
+
+    @translate.setter
+    def translate(self, translate: Translate) -> None:
+        self._reports.translate = translate
 
     @property
     def cashier(self) -> int:
@@ -110,8 +102,8 @@ class Register:
     def handles(self, line: str) -> bool:
         return _REGISTER_COMMAND.match(line) is not None
 
-    async def execute(self, line: str) -> RegisterResult | None:
-        """Execute a normalised line, or return None if it is not a register command.
+    async def execute(self, line: str, screen: str = "") -> RegisterResult | None:
+        """Execute a normalised line from a screen, or return None if it is not a register command.
 
         Raise `LocalError`, with nothing changed, if the command fails.
         """
@@ -120,21 +112,29 @@ class Register:
                 return await self._sign_in("".join(pin))
             case ["sign", "out"] | ["signout"]:
                 await self.drawer.sign_in(0)
-                return _reply("signed_in", _("SIGNED OUT"), _("Nobody sells here now."), cashier=0, name="")
+                return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody sells here now."), cashier=0, name="")
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
                 await self.drawer.open(minor)
                 self._kick_drawer()
                 text = _("{amount} is in the drawer.").format(amount=self._money(minor))
-                return _reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
+                return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
             case ["put", "in", *rest]:
                 return await self._move_cash(TillAction.PUT_IN, "put in 20", rest)
             case ["take", "out", *rest]:
                 return await self._move_cash(TillAction.TAKE_OUT, "take out 50 ice", rest)
             case ["count", *amount]:
-                return await self._report(partial(self.drawer.close, self._amount(" ".join(amount), "count 82.50")))
+                return await self._reports.close_day(self._amount(" ".join(amount), "count 82.50"), screen)
+            case _:
+                return await self._look_up(line, screen)
+
+    async def _look_up(self, line: str, screen: str) -> RegisterResult | None:
+        """Execute a command about reports or earlier sales."""
+        match line.split():
             case ["report"]:
-                return await self._report(self.drawer.day)
+                return await self._reports.show_open_day()
+            case ["print", *_words] if report := _PRINT_REPORT.fullmatch(line):
+                return await self._print_report(report, screen)
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
                 return await self._receipt(number, prints=verb == "print")
@@ -154,7 +154,7 @@ class Register:
             raise RegisterError(_("nobody has this PIN: type it again, or ask who made the list"))
         await self.drawer.sign_in(cashier.number)
         text = _("{name} sells here now.").format(name=cashier.name)
-        return _reply("signed_in", _("HELLO"), text, cashier=cashier.number, name=cashier.name)
+        return notice_reply("signed_in", _("HELLO"), text, cashier=cashier.number, name=cashier.name)
 
     async def _move_cash(self, action: TillAction, example: str, rest: Sequence[str]) -> RegisterReply:
         match = _AMOUNT_AND_NOTE.fullmatch(" ".join(rest))
@@ -167,7 +167,7 @@ class Register:
             title, text = _("PUT IN"), _("{amount} put into the drawer.")
         else:
             title, text = _("TAKEN OUT"), _("{amount} taken out of the drawer.")
-        return _reply("drawer", title, text.format(amount=self._money(minor)), amount_minor=minor, note=note)
+        return notice_reply("drawer", title, text.format(amount=self._money(minor)), amount_minor=minor, note=note)
 
     def _kick_drawer(self) -> None:
         if self._print_queue is not None:
@@ -183,21 +183,10 @@ class Register:
     def _money(self, minor: int) -> str:
         return self._currency().format(minor)
 
-    async def _report(self, get_day: Callable[[], Awaitable[BusinessDay]]) -> RegisterReply:
-        carried = await read_carried_totals(self._device)  # First, so that no error can follow the close of a day.
-        day = await get_day()
-        names = cashier_names(self._device.views.staff.known())
-        register = self._device.certificate
-        heading = z_report.ReportHeading(
-            register.name, format_local_time, lambda number: names.get(number, ""), register.receipt_id, carried
-        )
-        text, translated = (
-            "\n".join(z_report.z_report_lines(day, heading, self._currency(), translate))
-            for translate in (str, self.translate)
-        )
-        is_closed = day.drawer.counted_minor is not None
-        panel = Panel(Light.PLAIN, f"Z {day.z}" if is_closed else _("REPORT"), sheet=translated)
-        return RegisterReply("report", text, panel, SHEET_S, {**z_report.z_report_fields(day, heading)})
+    async def _print_report(self, command: re.Match[str], screen: str) -> RegisterReply:
+        if not command["z"]:
+            return await self._reports.print_open_day(screen)
+        return await self._reports.print_closed_day(int(command["number"]) if command["number"] else None, screen)
 
     def _receipt_number(self, receipt_id: str, *, needs_series: bool) -> int:
         """Return the number within this register's series, or raise if the identifier belongs to another."""
@@ -221,8 +210,12 @@ class Register:
         receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
         title = _("RECEIPT {number}").format(number=receipt_id)
         panel = Panel(Light.PLAIN, title, "", _("Scan it to take it with you."), status, qr=code)
-        text = english.text(_COLUMNS) + (f"\n{status}" if status else "")
-        fields: dict[str, Json] = {"receipt": english.number, "receipt_id": receipt_id, "text": english.text(_COLUMNS)}
+        text = english.text(PAPER_COLUMNS) + (f"\n{status}" if status else "")
+        fields: dict[str, Json] = {
+            "receipt": english.number,
+            "receipt_id": receipt_id,
+            "text": english.text(PAPER_COLUMNS),
+        }
         return RegisterReply("receipt", text, panel, SHEET_S, fields)
 
     async def _refund(self, number: int, selection: str) -> RefundOrder:
@@ -237,7 +230,3 @@ def minute_now() -> int:
     """Return the minute of the day in this machine's time zone."""
     now = datetime.now(UTC).astimezone()
     return now.hour * 60 + now.minute
-
-
-def _reply(event: str, title: str, text: str, **fields: Json) -> RegisterReply:
-    return RegisterReply(event, text, Panel(Light.PLAIN, title, staff=text), fields=fields)

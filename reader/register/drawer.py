@@ -21,7 +21,8 @@ from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.storage.store import BatchStore
-from mesh.views.register.day import BusinessDay, business_days
+from mesh.views.register.day import BusinessDay, business_days, days_of_shifts
+from mesh.views.sales.journal import Journal, fields_of, post_shifts
 from reader.display.notices import CONFIRM_SERVED
 from reader.orders.saved_order import REGISTER_KEY, RegisterState, read_register_state, split_intent_rows
 from reader.register.own_sales import scan_own_entries, take_supplement
@@ -63,6 +64,10 @@ class Drawer:
     async def day(self) -> BusinessDay:
         """Return the totals since the last close (the X report)."""
         return await scan_own_entries(self._device, _current_day)
+
+    async def closed_day(self, z: int | None) -> BusinessDay | None:
+        """Return the totals of Z report number `z`, or of the latest for None; None if there is no such report."""
+        return await scan_own_entries(self._device, partial(_find_closed_day, z))
 
     async def close(self, counted_minor: int) -> BusinessDay:
         """Close the day with the counted cash and return its totals (the Z report)."""
@@ -129,6 +134,13 @@ def _current_day(entries: Iterator[Entry]) -> BusinessDay:
             break
     *_closed, (day, _closing) = business_days(reversed(since))
     return day
+
+
+def _find_closed_day(z: int | None, entries: Iterator[Entry]) -> BusinessDay | None:
+    """Replay the whole journal, as `tapmesh report` does: a day may reverse a tap of an earlier one."""
+    shifts = post_shifts(map(fields_of, reversed(list(entries))), Journal(deduplicate=True))
+    closed = {day.z: day for day, signed, _records in days_of_shifts(shifts) if signed is not None}
+    return closed.get(max(closed, default=0) if z is None else z)
 
 
 async def load_drawer(device: Device) -> Drawer:

@@ -1,4 +1,4 @@
-"""Encoding of receipts in ESC/POS, the command language of receipt printers.
+"""Encoding of receipts and reports in ESC/POS, the command language of receipt printers.
 
 User-supplied names cannot inject commands: characters outside the code page are transliterated or become "?".
 """
@@ -6,10 +6,12 @@ User-supplied names cannot inject commands: characters outside the code page are
 from __future__ import annotations
 
 import unicodedata
+from collections.abc import Iterable
 from typing import Final
 
-from reader.register.receipt import CustomerReceipt, display_width
+from reader.register.receipt import CustomerReceipt, ReceiptRow, display_width
 
+PAPER_COLUMNS: Final = 42
 _CODE_PAGE: Final = "cp858"
 """Western European letters and the euro sign. Older printers keep PC437 instead, where most accented letters of French
 and German have the same codes."""
@@ -38,13 +40,23 @@ _OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
 """Pin 2 of the drawer's socket, on for 50 ms and off for 500 ms."""
 
 
-def encode_receipt(receipt: CustomerReceipt, width: int = 42) -> bytes:
+def encode_receipt(receipt: CustomerReceipt, width: int = PAPER_COLUMNS) -> bytes:
     """Encode a receipt for paper of `width` columns: 42 for wide paper, 32 for narrow."""
+    rows = _encode_rows(receipt.rows(width, transliterate))
+    return b"".join([rows, _CENTRE, _qr(receipt.qr_text()), _LEFT, _FEED, _CUT])
+
+
+def encode_report(rows: Iterable[ReceiptRow]) -> bytes:
+    """Encode rows that are already transliterated, and cut the paper."""
+    return _encode_rows(rows) + _FEED + _CUT
+
+
+def _encode_rows(rows: Iterable[ReceiptRow]) -> bytes:
     parts = [_INITIALISE, _SINGLE_BYTE_MODE, _USE_CODE_PAGE]
-    for row in receipt.rows(width, transliterate):
+    for row in rows:
         text = row.text.encode(_CODE_PAGE) + b"\n"
         parts.append(_BOLD + text + _NOT_BOLD if row.bold else text)
-    return b"".join([*parts, _CENTRE, _qr(receipt.qr_text()), _LEFT, _FEED, _CUT])
+    return b"".join(parts)
 
 
 def encode_drawer_kick() -> bytes:

@@ -32,7 +32,7 @@ from mesh.shell.system.files import read_file, sync_directory
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
-from reader.register.commands import RegisterReply
+from reader.register.reply import RegisterReply
 from reader.register.unsent_age import ClockReading, UnsentSales, decode_unsent_sales
 
 UNSENT_FILE: Final = "unsent-sales"

@@ -138,7 +138,7 @@ class CustomerReceipt:
 
         def add(text: str, amount_minor: int | None = None, *, bold: bool = False) -> None:
             amount = "" if amount_minor is None else self._amount(amount_minor)
-            rows.extend(ReceiptRow(row, bold) for row in _wrap(transliterate(text), amount, width))
+            rows.extend(ReceiptRow(row, bold) for row in wrap_row(transliterate(text), amount, width))
 
         line = ReceiptRow("-" * width)
         for text in filter(None, (*self._origin(), *self._titles())):
@@ -329,7 +329,7 @@ def _truncate(text: str, bytes_max: int) -> str:
     return text.encode()[:bytes_max].decode(errors="ignore")
 
 
-def _wrap(text: str, amount: str, width: int) -> list[str]:
+def wrap_row(text: str, amount: str, width: int) -> list[str]:
     """Word-wrap the text, and right-align the amount on its last row."""
     room = width - len(amount) - 1 if amount else width
     rows = [""]

@@ -27,6 +27,16 @@ from reader.register.print_queue import PrintQueue, ReceiptJob
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
 
 
+def letterhead(device: Device, translate: Translate) -> tuple[str, ...]:
+    """Return the first lines of a receipt or printed report: the venue, which may be empty, then the seller."""
+    config = device.venue.document()
+    # A stall's venue, register and seller may have the same name, which is printed once.
+    venue = "" if config is None or config.name in {device.certificate.name, config.seller_name} else config.name
+    if device.identity.root.is_test:
+        venue = translate(_("TEST EVENT")) + f" {venue}"  # It must not pass for proof of purchase.
+    return venue, *map(translate, () if config is None else seller_lines(config))
+
+
 class ReceiptIssuer:
     def __init__(self, device: Device, currency: Callable[[], Currency], print_queue: PrintQueue | None) -> None:
         self._device, self._currency, self._print_queue = device, currency, print_queue
@@ -60,10 +70,7 @@ class ReceiptIssuer:
 
     def _heading(self, recorded: RecordedSale, translate: Translate) -> ReceiptHeading:
         config, certificate = self._device.venue.document(), self._device.certificate
-        # A stall's venue, register and seller may have the same name, which is printed once.
-        venue = "" if config is None or config.name in {certificate.name, config.seller_name} else config.name
-        if self._device.identity.root.is_test:
-            venue = translate(_("TEST EVENT")) + f" {venue}"  # It must not pass for proof of purchase.
+        venue, *seller_details = letterhead(self._device, translate)
         return ReceiptHeading(
             venue,
             certificate.name,
@@ -71,7 +78,7 @@ class ReceiptIssuer:
             recorded.entry.id,
             copy=None if recorded.prints else 0,
             receipt_id=certificate.receipt_id,
-            seller_details=() if config is None else tuple(map(translate, seller_lines(config))),
+            seller_details=tuple(seller_details),
             is_french=config is not None and config.fiscal is FiscalCountry.FR,
         )
 

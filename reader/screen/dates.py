@@ -10,7 +10,7 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.shell.devices.device import Device
-from reader.register.commands import RegisterReply
+from reader.register.reply import RegisterReply
 from reader.screen.live import LiveScreen
 from reader.tap.events import Balance, Screen
 from reader.wristbands.statement import AccountLine

@@ -11,7 +11,8 @@ from mesh.shell.service.program import Program
 from mesh.views.wristbands.number import wristband_number
 from reader.display import lines
 from reader.display.panel_parts import Choice
-from reader.register.commands import REGISTER_HELP, RegisterReply
+from reader.register.commands import REGISTER_HELP
+from reader.register.reply import RegisterReply
 from reader.screen.command_parser import help_rows
 from reader.tap.commands import Display
 from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen

@@ -19,7 +19,7 @@ from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
-from reader.register.commands import RegisterReply
+from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
 from reader.screen.outcomes import Outcome, PaidOrders, open_order_id, paid_order_id
 from reader.tap.events import Amber, Balance, OrderSettled, Screen, TapNotice

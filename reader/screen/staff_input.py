@@ -16,10 +16,11 @@ from reader.messages import type_or_touch
 from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
-from reader.register.commands import Register, RegisterReply, minute_now
+from reader.register.commands import Register, minute_now
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
 from reader.register.reissue import parse_account_command
+from reader.register.reply import RegisterReply
 from reader.screen.command_parser import normalise_command, parse_command
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
@@ -52,7 +53,7 @@ class StaffInput:
     async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid command ends the armed order; a failed register command does not."""
         if normalise_command(line) == CLOCK_WAS_WRONG:
-            self._show(self._fiscal.clock_was_wrong(), origin)
+            self.show_reply(self._fiscal.clock_was_wrong(), origin.screen)
             return
         if normalise_command(line) == SAME_AGAIN:
             if not self._last_order:
@@ -60,12 +61,12 @@ class StaffInput:
                 return
             line = self._last_order
         try:
-            result = await self._run_register_command(normalise_command(line))
+            result = await self._run_register_command(normalise_command(line), origin.screen)
         except LocalError as error:
             self._reject(message_of(error), origin)
             return
         if isinstance(result, RegisterReply):
-            self._show(result, origin)
+            self.show_reply(result, origin.screen)
             return
         command = result or await self._parse(line)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
@@ -81,15 +82,16 @@ class StaffInput:
                 prices = self._device.views.catalogue.current()
                 command = replace(command, products=price_open_amount(command.amount_minor, prices))
             if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
-                self._show(urgent, origin)
+                self.show_reply(urgent, origin.screen)
         self._live.operator = origin.screen
         await self._checkout.send(command)
         if origin.screen != CONSOLE:
             await self._until_processed()
 
-    def _show(self, reply: RegisterReply, origin: Origin) -> None:
+    def show_reply(self, reply: RegisterReply, screen: str) -> None:
+        """Show a reply on the console, and on the screen that asked for it."""
         self._lines.show_reply(reply)
-        self._live.show_reply(reply, origin.screen)
+        self._live.show_reply(reply, screen)
 
     def _reject(self, reason: str, origin: Origin) -> None:
         self._lines.show_rejection(reason)
@@ -106,12 +108,12 @@ class StaffInput:
         config = self._device.venue.document()
         return config is not None and config.fiscal is not None
 
-    async def _run_register_command(self, line: str) -> RegisterReply | RefundOrder | None:
+    async def _run_register_command(self, line: str, screen: str) -> RegisterReply | RefundOrder | None:
         """Run a register command after all earlier commands, so that a report includes the sale just entered."""
         if line not in _CLOSE_NIGHT and not self._register.handles(line):
             return None
         await self._until_processed()
-        return await (self._close_night() if line in _CLOSE_NIGHT else self._register.execute(line))
+        return await (self._close_night() if line in _CLOSE_NIGHT else self._register.execute(line, screen))
 
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of

@@ -41,9 +41,9 @@ class Printer:
         self.option = f"--printer={HOST}:{self._listener.getsockname()[1]}"
 
     def paper(self):
-        """Return the next receipt, passing over drawer pulses."""
+        """Return the next receipt, passing over drawer pulses and Z reports."""
         job = b""
-        while b"TOTAL" not in job:
+        while b"Entry" not in job:
             with self._listener.accept()[0] as connection:
                 while data := connection.recv(4096):
                     job += data

@@ -134,6 +134,11 @@ class BusinessDay:
     """The state of :func:`add_entry`."""
 
     @property
+    def is_closed(self) -> bool:
+        """True once the drawer has been counted."""
+        return self.drawer.counted_minor is not None
+
+    @property
     def sold_minor(self) -> int:
         """The sum of all receipts."""
         return sum(total.in_minor - total.back_minor for total in self.tenders.values())

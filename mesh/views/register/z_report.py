@@ -1,10 +1,10 @@
-"""Render an X (interim) or Z (end-of-day) report, as 48-column text or as JSON fields."""
+"""Render an X (interim) or Z (end-of-day) report, as rows, as 48-column text or as JSON fields."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import asdict, astuple, dataclass, replace
 from typing import Final
 
 from mesh.core.currency import Currency
@@ -44,43 +44,68 @@ class ReportHeading:
     """The totals of earlier registers with this name, which the perpetual totals include; None for the first."""
 
 
+@dataclass(frozen=True, slots=True)
+class ReportRow:
+    """A translated row before layout. `label` includes its indentation, and `remark` follows the cells."""
+
+    label: str
+    cells: tuple[str, ...] = ()
+    remark: str = ""
+
+
 def z_report_lines(
     day: BusinessDay, heading: ReportHeading, currency: Currency, say: Callable[[str], str] = str
 ) -> Iterator[str]:
     """Yield the report's lines, translated by `say`. The expected cash is hidden until the drawer has been counted."""
-    is_closed = day.drawer.counted_minor is not None
-    yield _justify(f"Z {day.z}" if is_closed else say(_("X: the day goes on")), heading.register)
-    yield say(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
-    if is_closed:
-        yield say(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))
-    first, last = map(heading.receipt_id, (day.first_receipt, day.last_receipt))
-    receipts = _("Receipts {first} - {last}").format(first=first, last=last)
-    yield say(receipts if day.receipts else _("No receipts"))
-    sections = _Sections(day, heading, currency, say)
-    for section in (
-        sections.turnover(),
-        sections.payments(),
-        sections.discounts(),
-        sections.without_receipts(),
-        sections.cashiers(),
-        sections.drawer(),
-        sections.opening(),
-        sections.running_totals(),
-    ):
-        if lines := list(section):
-            yield from ("", *lines)
+    yield _justify(say(z_report_title(day)), heading.register)
+    period, *sections = z_report_sections(day, heading, currency, say)
+    yield from map(_format_row, period)
+    for section in sections:
+        yield from ("", *map(_format_row, section))
+
+
+def z_report_title(day: BusinessDay) -> str:
+    return f"Z {day.z}" if day.is_closed else _("X: the day goes on")
+
+
+def z_report_sections(
+    day: BusinessDay, heading: ReportHeading, currency: Currency, translate: Callable[[str], str] = str
+) -> list[list[ReportRow]]:
+    """Return the sections that have something to show, for callers with a layout of their own."""
+    builder = _Sections(day, heading, currency, translate)
+    sections = (
+        builder.period(),
+        builder.turnover(),
+        builder.payments(),
+        builder.discounts(),
+        builder.without_receipts(),
+        builder.cashiers(),
+        builder.drawer(),
+        builder.opening(),
+        builder.running_totals(),
+    )
+    return list(filter(None, map(list, sections)))
 
 
 @dataclass(frozen=True, slots=True)
 class _Sections:
-    """The sections of a report. One that has nothing to show yields no lines."""
+    """The sections of a report. One that has nothing to show yields no rows."""
 
     day: BusinessDay
     heading: ReportHeading
     currency: Currency
     translate: Callable[[str], str]
 
-    def turnover(self) -> Iterator[str]:
+    def period(self) -> Iterator[ReportRow]:
+        day, heading = self.day, self.heading
+        yield self._text(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
+        if day.is_closed:
+            yield self._text(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))
+        first, last = map(heading.receipt_id, (day.first_receipt, day.last_receipt))
+        receipts = _("Receipts {first} - {last}").format(first=first, last=last)
+        yield self._text(receipts if day.receipts else _("No receipts"))
+
+    def turnover(self) -> Iterator[ReportRow]:
         day, translate = self.day, self.translate
         yield _row(*map(translate, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
         for rate, amount in _rates_descending(day):
@@ -89,46 +114,46 @@ class _Sections:
         yield _row(" " + translate(_("Sum")), *filter(None, amount_cells(day.turnover, self.currency)))
         if day.out or day.back or day.deposits_minor:
             cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
-            yield _row(translate(_("Deposits")), self._money(day.deposits_minor), "", translate(cups))
+            yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor), ""), translate(cups))
         yield from self._amounts((_("Tips"), day.tips_minor), indent="")
         yield from self._amounts((_("With VAT, see above"), -day.taxed_extras_minor))
         yield _row(translate(_("RECEIPTS")), self._money(day.sold_minor), str(day.receipts))
         yield from self._amounts((_("Of which refunds"), -day.refunds_minor))
 
-    def payments(self) -> Iterator[str]:
-        yield self.translate(_("PAID BY"))
+    def payments(self) -> Iterator[ReportRow]:
+        yield self._text(_("PAID BY"))
         for method, name in PAYMENT_LABELS.items():
             total = self.day.tenders.get(method)
             if total is not None and (total.in_minor or total.back_minor):
                 both = _("{received} in, {refunded} back").format(
                     received=self._money(total.in_minor), refunded=self._money(total.back_minor)
                 )
-                parts = f"  {self.translate(both)}" if total.back_minor else ""
-                yield self._amount(name, total.in_minor - total.back_minor) + parts
+                remark = f" {self.translate(both)}" if total.back_minor else ""
+                yield replace(self._amount(name, total.in_minor - total.back_minor), remark=remark)
         yield self._amount(_("Sum"), self.day.sold_minor)
 
-    def discounts(self) -> Iterator[str]:
+    def discounts(self) -> Iterator[ReportRow]:
         discounts = sorted(item for item in self.day.reduced.items() if item[1].quantity)
         if discounts:
-            yield self.translate(_("NOT PAID IN FULL"))
+            yield self._text(_("NOT PAID IN FULL"))
         for reason, total in discounts:
             label = self.translate(DISCOUNT_LABELS.get(reason, reason.name))
             yield _row(f" {label}", self._money(total.minor), str(total.quantity))
 
-    def without_receipts(self) -> Iterator[str]:
+    def without_receipts(self) -> Iterator[ReportRow]:
         rows = self._amounts(
             (_("Wristband sales"), self.day.unitemised_minor),
             (_("Wristband refunds"), -self.day.credits_minor),
             (_("Top-ups by card"), self.day.card_top_ups_minor),
         )
         if rows:
-            yield from (self.translate(_("WITHOUT A RECEIPT")), *rows)
+            yield from (self._text(_("WITHOUT A RECEIPT")), *rows)
 
-    def cashiers(self) -> Iterator[str]:
+    def cashiers(self) -> Iterator[ReportRow]:
         cashiers = _active_cashiers(self.day)
         if not {*cashiers} - {0}:
             return
-        yield self.translate(_("SOLD BY"))
+        yield self._text(_("SOLD BY"))
         for number, total in cashiers.items():
             name = self.heading.name_of(number) or self.translate(_("Nobody"))
             yield _row(f" {name[:18]}", self._money(total.minor), str(total.receipts))
@@ -140,9 +165,9 @@ class _Sections:
                 indent="  ",
             )
 
-    def drawer(self) -> Iterator[str]:
+    def drawer(self) -> Iterator[ReportRow]:
         drawer, cash = self.day.drawer, self.day.tenders[PaymentMethod.CASH]
-        yield self.translate(_("DRAWER"))
+        yield self._text(_("DRAWER"))
         yield self._amount(_("Float"), drawer.float_minor)
         yield from self._amounts(
             (_("Cash sales"), cash.in_minor),
@@ -160,17 +185,17 @@ class _Sections:
             yield self._amount(_("Counted"), drawer.counted_minor)
             yield self._amount(_("DIFFERENCE"), self.day.difference_minor or 0)
 
-    def opening(self) -> Iterator[str]:
+    def opening(self) -> Iterator[ReportRow]:
         drawer = self.day.drawer
         if drawer.opening_difference_minor is not None:
-            yield self.translate(_("CASH MOVED BEFORE THE FLOAT"))
+            yield self._text(_("CASH MOVED BEFORE THE FLOAT"))
             yield self._amount(_("Previous count"), drawer.carried_minor)
             yield self._amount(_("Moved since"), drawer.before_float_minor)
             yield self._amount(_("Float"), drawer.float_minor)
             yield self._amount(_("Opening difference"), drawer.opening_difference_minor)
 
-    def running_totals(self) -> Iterator[str]:
-        if self.day.drawer.counted_minor is None:
+    def running_totals(self) -> Iterator[ReportRow]:
+        if not self.day.is_closed:
             return
         yield _row(self.translate(_("TOTAL SINCE THE FIRST")), "", self.translate(_("absolute")))
         rows = zip((_("before"), _("after")), _perpetual_totals(self.day, self.heading), strict=True)
@@ -178,13 +203,16 @@ class _Sections:
             if totals is not None:
                 yield _row(" " + self.translate(label), *map(self._money, astuple(totals)))
 
+    def _text(self, text: str) -> ReportRow:
+        return ReportRow(self.translate(text))
+
     def _money(self, amount_minor: int) -> str:
         return format_plain_amount(amount_minor, self.currency)
 
-    def _amount(self, label: str, amount_minor: int, indent: str = " ") -> str:
+    def _amount(self, label: str, amount_minor: int, indent: str = " ") -> ReportRow:
         return _row(indent + self.translate(label), self._money(amount_minor))
 
-    def _amounts(self, *rows: tuple[str, int], indent: str = " ") -> list[str]:
+    def _amounts(self, *rows: tuple[str, int], indent: str = " ") -> list[ReportRow]:
         """Format the rows whose amount is not zero."""
         return [self._amount(label, amount_minor, indent) for label, amount_minor in rows if amount_minor]
 
@@ -198,9 +226,15 @@ def _perpetual_totals(day: BusinessDay, heading: ReportHeading) -> tuple[Perpetu
     )
 
 
-def _row(name: str, *columns: str) -> str:
+def _row(label: str, *cells: str) -> ReportRow:
+    return ReportRow(label, cells)
+
+
+def _format_row(row: ReportRow) -> str:
     """Lay out a label and up to three cells. Cells that fill their column are still separated by a space."""
-    first, *others = columns
+    if not row.cells:
+        return row.label
+    name, (first, *others) = row.label, (*row.cells, row.remark) if row.remark else row.cells
     cells = f"{first:>10}" + "".join(f" {column:>8}" for column in others)
     overflow = max(0, len(name) - LABEL_WIDTH)
     has_room = len(name) < LABEL_WIDTH or not cells[: overflow + 1].strip()
@@ -231,13 +265,12 @@ def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
 
 def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
     """Return the report as JSON fields, with amounts in minor units."""
-    is_closed = day.drawer.counted_minor is not None
     rates: list[DisplayValue] = [
         {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
         for rate, total in _rates_descending(day)
     ]
     return {
-        "z": day.z if is_closed else None,
+        "z": day.z if day.is_closed else None,
         "register": heading.register,
         "opened_ms": day.opened_ms,
         "closed_ms": day.closed_ms or None,

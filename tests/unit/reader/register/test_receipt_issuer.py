@@ -61,6 +61,7 @@ class Bar:
                 await self.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, change)
             queue = PrintQueue(driver.Printer(address, patience_s=600))
             queue.on_error = self.problems.append
+            queue.on_report_error = lambda reply, screen: self.problems.append((reply, screen))
             self.register = Register(self.device, await load_drawer(self.device), lambda: Currency("EUR", 2), queue)
             nursery.start_soon(queue.run)
             yield

@@ -1,0 +1,29 @@
+"""The result of a register command, in the forms that the console and the screens need."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.shell.system.output import Json
+from reader.display.panel_parts import Light, Panel
+
+SHEET_S: Final = 60.0
+"""Display time of a report or a receipt's QR code."""
+REPLY_S: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterReply:
+    """A command's result as a JSON event (`event`, `fields`), as console `text` and as a panel."""
+
+    event: str
+    text: str
+    panel: Panel
+    seconds: float = REPLY_S
+    fields: dict[str, Json] = field(default_factory=dict)
+
+
+def notice_reply(event: str, title: str, text: str, **fields: Json) -> RegisterReply:
+    """Return a reply that shows one short text to staff."""
+    return RegisterReply(event, text, Panel(Light.PLAIN, title, staff=text), fields=fields)
