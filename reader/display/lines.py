@@ -5,38 +5,35 @@ A message about money says what happened, what that means for the money, and wha
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.messages import _, sentences, with_console_text, with_full_stop
+from mesh.messages import _, join, sentences, with_console_text, with_full_stop
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.standing import TapRef
-from reader.display import assistance, balance_text, payment_text
+from reader.display import assistance, balance_text, payment_text, prompts
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import OPERATIONS, PAYS_GUEST, Handover, operation_info
+from reader.orders.operations import OPERATIONS, Handover, operation_info
+from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
+from reader.wristbands.authorisation import DeclineReason
 
 _GREEN_INSTRUCTIONS: Final = {
     Operation.PAYOUT: ": hand this much out in cash",
     Operation.VOID: ": taken back, hand nothing out",
 }
-_WITHOUT_ANTENNA: Final[Mapping[events.AnyNotice, str]] = {
-    TapNotice.ARMED: "{order}: take the payment, and type 'cash' or 'card', or cancel.",
-    TapNotice.STILL_ARMED: "{order} still waits: take the payment, and type 'cash' or 'card', or cancel.",
-}
-_GIVE_BACK_WITHOUT_ANTENNA: Final = "{order}: give it to the guest, and type 'cash' or 'card', or cancel."
+_ASK_FOR_TAP: Final = frozenset({TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.VOID_ARMED, TapNotice.TAKE_AWAY})
 _ROUNDED_NOTICES: Final = frozenset(
     {TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.VOID_ARMED, TapNotice.PAID_BEFORE_RESTART}
 )
 """The tap notices after which cash may change hands."""
 
 
-def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True) -> str:
+def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     match screen:
         case Green(intent=intent, balance_minor=balance, already_paid=True):
             before = "PAID before, serve" if is_served(intent) else "DONE before"
@@ -46,10 +43,10 @@ def format_line(screen: Screen, currency: Currency, *, has_antenna: bool = True)
             return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
-        case Red(card=card, refusal=refusal, account=account):
-            return f"RED    {refusal.staff}{assistance.text(card, account, currency)}"
+        case Red(card=card, account=account):
+            return f"RED    {decline_text(screen, abilities)}{assistance.text(card, account, currency)}"
         case Amber() | CommandRejected():
-            return f"AMBER  {notice_text(screen, currency, has_antenna=has_antenna)}"
+            return f"AMBER  {notice_text(screen, currency, abilities)}"
         case Balance(card=card, balance_minor=balance, account=account):
             statement = balance_text.text(card, account, currency)
             return f"       balance {currency.format(balance)}{statement}"
@@ -119,20 +116,23 @@ def tap_fields(tap: TapRef) -> dict[str, Json]:
     }
 
 
-def notice_text(screen: Amber | CommandRejected, currency: Currency, *, has_antenna: bool = True) -> str:
+def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     """Return a notice's staff text, followed by what became of the previous order."""
     if isinstance(screen, CommandRejected):
         return sentences(with_full_stop(screen.reason), previous_order_text(screen.previous, currency))
     if screen.notice not in TAP_NOTICES:
-        return payment_text.notice_text(screen, currency)
+        return payment_text.notice_text(screen, currency, abilities)
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
     variant = operation_variant(notice, screen.operation, order, is_refund=screen.is_refund)
     if previous.unfinished is not None and previous.unfinished.tap_id == screen.tap_id:
         text, previous = _cancelled_torn_tap_text(order), PreviousOrder()
-    elif not has_antenna and notice in _WITHOUT_ANTENNA:
-        template = _GIVE_BACK_WITHOUT_ANTENNA if screen.operation in PAYS_GUEST else _WITHOUT_ANTENNA[notice]
-        variant = template.format(order=order)
+    elif notice in _ASK_FOR_TAP and screen.basket is not None:
+        basket = screen.basket
+        prompt = _prompt_without_tap(order, basket, currency, abilities) or variant or text
+        variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
+    elif notice is TapNotice.CHECK_UNANSWERED:
+        text = sentences(text, prompts.drawer_hint(screen.operation, abilities))
     if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
     return sentences(
@@ -142,6 +142,29 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, *, has_ante
         previous_order_text(previous, currency, is_replaced=notice is TapNotice.ARMED),
         screen.note,
     )
+
+
+def _prompt_without_tap(order: str, basket: Basket, currency: Currency, abilities: Abilities) -> str:
+    """Return the instruction for an armed order that no tap settles, or an empty string if a tap does."""
+    if basket.refund_method is None and abilities.can_tap(basket.operation):
+        return ""
+    if basket.order is not None and basket.order.required_method is not None:
+        return payment_text.refund_prompt(basket.order, currency, abilities)
+    if basket.order is None and basket.operation is not Operation.SALE:
+        return join(": ", (order, with_full_stop(abilities.tap_obstacle(basket.operation))))
+    return prompts.armed_prompt(order, basket.operation, abilities)
+
+
+def decline_text(screen: Red, abilities: Abilities) -> str:
+    """Return a decline's staff text. If no wristband could settle the order, add the way that can."""
+    basket, refusal = screen.basket, screen.refusal
+    if basket is None or basket.order is None or basket.is_paid_by_card or basket.order.required_method is not None:
+        return refusal.staff
+    if refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE:
+        return sentences(refusal.staff, prompts.rest_prompt(basket.operation, abilities))
+    if refusal.reason is DeclineReason.CHECK_UNANSWERED:
+        return sentences(refusal.staff, prompts.drawer_hint(basket.operation, abilities))
+    return refusal.staff
 
 
 def _cancelled_torn_tap_text(order: str) -> str:

@@ -152,13 +152,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
 }
 """Notices about a single tap."""
 ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
-    TapNotice.STILL_TO_PAY: NoticeStyle(
-        _(
-            "{amount} still to {pay}: hold another wristband to the reader, or say what else pays it: cash, card, a "
-            "voucher. 'cancel' gives back what was paid."
-        ),
-        sound=Sound.HOLD_AGAIN,
-    ),
+    TapNotice.STILL_TO_PAY: NoticeStyle(_("{amount} still to {pay}. {instruction}"), sound=Sound.HOLD_AGAIN),
     TapNotice.FINISH_FIRST: NoticeStyle(
         _("One order is not over: {amount} still to {pay}. Have it paid, or cancel it; then ring up the next one."),
         _("ONE ORDER FIRST"),
@@ -236,7 +230,6 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
 }
 """Notices about the payment of a whole order."""
 _PAYING_GUEST: Final[Mapping[AnyNotice, Message]] = {
-    TapNotice.STILL_TO_PAY: _("{amount} still to {pay}. {instruction}"),
     TapNotice.FINISH_FIRST: _("A refund is not finished: {amount} still to {pay}. {instruction}"),
     TapNotice.AT_TERMINAL: _(
         "Refund of {amount} to the card: waiting for the card terminal. The next order waits until it answers; "
@@ -289,12 +282,12 @@ def operation_variant(notice: AnyNotice, operation: Operation | None, order: str
             text = _("{order} was written before the restart: hand the cash out if that was not done, then {confirm}.")
         case TapNotice.PAID_BEFORE_RESTART if handover is not Handover.GOODS:
             text = _("{order} was DONE before the restart. It is not done again: {confirm} when you have seen this.")
+        case TapNotice.VOID_ARMED if operation is Operation.REFUND:
+            text = TAP_NOTICES[TapNotice.ARMED].staff  # No wristband paid it.
         case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.SALE:
             text = _(
                 "{order}: the guest pays. Hold the guest's wristband to the reader, take another payment, or cancel."
             )
-        case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.REFUND:
-            text = _("{order}: give it back in cash, by card or, at a till, onto a wristband; or cancel.")
         case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
             text = _(
                 "{order}: no answer from the venue's office. Pay nothing out: cancel, and try again when the network "

@@ -8,8 +8,10 @@ from enum import Enum, StrEnum
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Operation, Role
 from mesh.replication.backlog import Backlog
-from reader.payments.table import HANDLERS
+from reader.payments.abilities import Abilities
+from reader.payments.table import FLOAT, HANDLERS
 
 
 class Light(Enum):
@@ -54,23 +56,30 @@ class Choice(StrEnum):
 
 RARE_CHOICES: Final = frozenset({Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE})
 """Occasional till commands, which screens keep out of the way of selling."""
-CHOICES_WITHOUT_ANTENNA: Final = frozenset(
-    {Choice.SALE, Choice.VOID, Choice.CANCEL, Choice.SERVED, Choice.CHARGED, Choice.NOT_CHARGED, Choice.RECEIPT}
-    | {
-        choice
-        for handler in HANDLERS.values()
-        if not handler.uses_antenna
-        for choice in (handler.command, handler.prompt)
-    }
-)
+_OPERATION_BY_CHOICE: Final[Mapping[Choice, Operation]] = {
+    Choice.TOP_UP: Operation.TOP_UP,
+    Choice.REFUND: Operation.REFUND,
+    Choice.PAYOUT: Operation.PAYOUT,
+    Choice.CORRECT: Operation.REISSUE,
+    Choice.ISSUE: Operation.ISSUE,
+    Choice.REISSUE: Operation.REISSUE,
+}
+"""The orders that only a tap can complete."""
 _EXAMPLES: Final[Mapping[str, str]] = {
     Choice.SALE: "sale 6.50",
     Choice.TOP_UP: "topup 20.00",
     Choice.REFUND: "refund 3.00",
     Choice.REISSUE: "reissue 3f9a-77c2",
     Choice.NOT_SERVED: "not served",
+    FLOAT: "float 100",
     **{handler.prompt: handler.prompt_example for handler in HANDLERS.values() if handler.prompt},
 }
+
+
+def order_choices(abilities: Abilities) -> tuple[Choice, ...]:
+    """Return the orders that staff may start at this register."""
+    taps = tuple(choice for choice, operation in _OPERATION_BY_CHOICE.items() if abilities.can_tap(operation))
+    return (Choice.SALE, *taps) if Role.READER in abilities.roles else taps
 
 
 def command_examples(choices: Iterable[str]) -> tuple[list[str], list[str]]:
@@ -103,8 +112,6 @@ class Panel:
     """For a split payment, the paid and total amounts in minor units."""
     is_rejection: bool = False
     """True if the panel reports that a command was not carried out."""
-    asks_for_wristband: bool = False
-    """True if `attendee` makes sense only at a register with an antenna."""
     pays_guest: bool = False
     """True if the waiting amount goes to the guest."""
     cash_minor: int | None = None

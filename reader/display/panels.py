@@ -17,17 +17,19 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, sentences
 from mesh.replication.backlog import Backlog
-from reader.display import assistance, balance_text, payment_panels, payment_text
-from reader.display.lines import is_served, notice_text, order_text, previous_order_text, products_of
+from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
+from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
-from reader.display.panel_parts import CHOICES_WITHOUT_ANTENNA, Choice, Light, Panel, Sound
+from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import PAYS_GUEST, operation_info
-from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, payment_choices
+from reader.payments.abilities import ALL_ABILITIES, Abilities
+from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
 from reader.tap.state import TapState
 from reader.tap.venue_views import NO_CURRENCY
+from reader.wristbands.authorisation import DeclineReason
 
 GREEN_S: Final = 4.0
 RED_S: Final = 8.0
@@ -41,7 +43,9 @@ _ONLY_ON: Final = {
 }
 
 
-def transient_panel(screen: Screen, currency: Currency) -> tuple[Panel, float] | None:
+def transient_panel(
+    screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES
+) -> tuple[Panel, float] | None:
     """Return a screen's panel and its display time in seconds, or None if the steady panel covers it."""
     match screen:
         case Green():
@@ -52,14 +56,16 @@ def transient_panel(screen: Screen, currency: Currency) -> tuple[Panel, float] |
             staff = assistance.sentence(card, account, currency)
             return Panel(Light.RED, _("NOT ACCEPTED"), "", _("You need a new wristband."), staff, offers=offers), HELP_S
         case Red():
-            return _red(screen, currency), RED_S
+            return _red(screen, currency, abilities), RED_S
         case Balance(card=card, account=account):
             table, staff = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
             amount = currency.format(screen.balance_minor)
             panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is on your wristband."), staff, table=table)
             return panel, BALANCE_S if table else NOTICE_S
+        case Amber(notice=TapNotice.TAKE_AWAY, operation=Operation() as operation) if not abilities.can_tap(operation):
+            return None
         case Amber():
-            return (_amber(screen, currency), NOTICE_S) if notice_style(screen.notice).title else None
+            return (_amber(screen, currency, abilities), NOTICE_S) if notice_style(screen.notice).title else None
         case CommandRejected():
             return rejection_panel(capitalise(notice_text(screen, currency)))
 
@@ -96,14 +102,13 @@ def decided_tap_id(screen: Screen) -> bytes:
 def steady_panel(
     state: TapState,
     currency: Currency,
-    commands: tuple[str, ...],
+    abilities: Abilities,
     obstacle: str | None = None,
     backlog: Backlog | None = None,
 ) -> Panel:
     """Return the panel for the current state.
 
-    `commands` are the order and payment commands that this device offers. An `obstacle` is a reason to take no orders.
-    A `backlog` is not: it only changes the wording of the idle panel.
+    An `obstacle` is a reason to take no orders. A `backlog` is not: it only changes the wording of the idle panel.
     """
     if currency is NO_CURRENCY and obstacle is None:
         staff = _("This device has no venue document yet, so nothing can be charged: connect it to another device.")
@@ -111,32 +116,24 @@ def steady_panel(
     if state.partial is not None and state.partial.order.is_settled:
         return payment_panels.unseen_sale_panel(state.partial.order, currency)
     phase = _resting_phase(state)
-    new_orders = () if state.partial else tuple(command for command in commands if command not in HANDLERS_BY_COMMAND)
-    if panel := payment_panels.open_order_panel(phase, currency, commands, new_orders, state.pending_payment):
+    new_orders = () if state.partial else order_choices(abilities)
+    if panel := payment_panels.open_order_panel(phase, currency, abilities, new_orders, state.pending_payment):
         return panel
     match phase:
         case Idle():
-            return _idle(state, currency, new_orders, obstacle, backlog)
-        case Armed(basket=basket):
-            return _armed(phase, currency, (*payment_choices(basket, commands), Choice.CANCEL))
+            return _idle(state, currency, abilities, obstacle, backlog)
+        case Armed():
+            return _armed(phase, currency, abilities)
         case Unfinished(intent=intent):
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
             attendee = _("Please hold the same wristband to the reader again. You pay once.")
             staff = _("Not finished: hold the SAME wristband again, or cancel. It is charged once at most.")
-            return Panel(Light.AMBER, _("HOLD AGAIN"), amount, attendee, staff, choices, asks_for_wristband=True)
+            return Panel(Light.AMBER, _("HOLD AGAIN"), amount, attendee, staff, choices)
         case ConfirmingServed(intent=intent):
             return _confirm_served(intent, currency)
         case _:
             attendee = _("One moment: leave the wristband on the reader.")
-            return Panel(Light.PLAIN, _("HOLD STILL"), "", attendee, asks_for_wristband=True)
-
-
-def without_wristbands(panel: Panel) -> Panel:
-    """Adapt a steady panel to a register that has no antenna."""
-    if panel.asks_for_wristband:
-        attendee = _("You get this much back.") if panel.pays_guest else _("Please pay.")
-        panel = replace(panel, attendee=attendee if panel.amount else "", asks_for_wristband=False)
-    return replace(panel, choices=tuple(choice for choice in panel.choices if choice in CHOICES_WITHOUT_ANTENNA))
+            return Panel(Light.PLAIN, _("HOLD STILL"), "", attendee)
 
 
 def _resting_phase(state: TapState) -> Phase:
@@ -151,44 +148,52 @@ def _resting_phase(state: TapState) -> Phase:
 
 
 def _idle(
-    state: TapState, currency: Currency, new_orders: tuple[str, ...], obstacle: str | None, backlog: Backlog | None
+    state: TapState, currency: Currency, abilities: Abilities, obstacle: str | None, backlog: Backlog | None
 ) -> Panel:
+    new_orders = () if state.partial else order_choices(abilities)
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))
     if obstacle is not None:
         return Panel(Light.AMBER, _("CLOSED"), "", _("Please order at another bar."), obstacle)
     choices = new_orders if state.last_sale is None else (*new_orders, Choice.VOID, Choice.RECEIPT)
-    attendee = _("Hold your wristband to the reader to see what is on it.")
+    attendee = _("Hold your wristband to the reader to see what is on it.") if abilities.has_antenna else ""
     if backlog is None:
         title, staff = _("READY"), ""
     elif backlog.is_stalled:
         title, staff = _("CATCHING UP"), _("You can sell. Earlier sales will load when the network is back.")
     else:
         title, staff = _("CATCHING UP"), _("You can sell. Earlier sales are still loading.")
-    return Panel(Light.PLAIN, title, "", attendee, staff, choices, asks_for_wristband=True)
+    return Panel(Light.PLAIN, title, "", attendee, staff, choices)
 
 
-def _armed(phase: Armed, currency: Currency, choices: tuple[str, ...]) -> Panel:
+def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
     title = operation_info(basket.operation, is_refund=basket.is_refund).waiting_title
     attendee = _("Hold your wristband to the reader.")
-    if basket.refund_method is not None and pays_guest:
-        attendee, staff = _("You get this much back."), HANDLERS[basket.refund_method].refund_instruction
-    elif basket.refund_method is not None:
+    by_tap = basket.refund_method is None and abilities.can_tap(basket.operation)
+    previous = previous_order_text(phase.previous, currency, is_replaced=True)
+    if not by_tap and pays_guest:
+        items = "" if basket.is_refund else products_of(basket)
+        how = payment_panels.give_back_text(basket, currency, abilities)
+        attendee, staff = _("You get this much back."), sentences(how, items, previous)
+    elif not by_tap and basket.is_refund:
         attendee, staff = _("Please pay this much back."), _("Take it from the guest.")
+    elif not by_tap:
+        why = prompts.cannot_charge(basket.operation, abilities)
+        attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
     elif basket.card and basket.is_refund and not pays_guest:
         staff = _("From the guest's own wristband.")
     elif basket.card:
         title = _("TO CORRECT") if basket.operation is Operation.REISSUE else title
         staff = _ONLY_ON.get(basket.operation, _("On the wristband that was held before, and on no other."))
     else:
-        previous = previous_order_text(phase.previous, currency, is_replaced=True)
         staff = sentences(basket.note or products_of(basket), previous)
+    staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
     staff = payment_panels.with_cash_text(staff, basket, currency)
+    choices = (*payment_choices(basket, abilities), Choice.CANCEL)
     panel = Panel(Light.PLAIN, title, _amount(basket.amount_minor, currency), attendee, staff, choices)
-    by_tap = basket.refund_method is None
-    return replace(panel, asks_for_wristband=by_tap, pays_guest=pays_guest, cash_minor=basket.cash_minor)
+    return replace(panel, pays_guest=pays_guest, cash_minor=basket.cash_minor)
 
 
 def _confirm_served(intent: Intent, currency: Currency) -> Panel:
@@ -232,17 +237,19 @@ def _green(screen: Green, currency: Currency) -> Panel:
     return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)
 
 
-def _red(screen: Red, currency: Currency) -> Panel:
-    basket, attendee, staff = screen.basket, screen.refusal.attendee, screen.refusal.staff
+def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
+    basket, attendee, staff = screen.basket, screen.refusal.attendee, decline_text(screen, abilities)
     title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
     if staff == attendee:  # Show a shared message only once.
         staff = _("Do not serve.") if basket and basket.operation is Operation.SALE and not basket.is_refund else ""
+    if basket and basket.order and screen.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE:
+        attendee = _("Your wristband was not changed. One moment, please.")
     balance = currency.format(screen.available_minor)
     offer = (_("Take the {balance}, the rest another way").format(balance=balance), f"part {balance}")
     return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())
 
 
-def _amber(screen: Amber, currency: Currency) -> Panel:
+def _amber(screen: Amber, currency: Currency, abilities: Abilities) -> Panel:
     style = notice_style(screen.notice, screen.operation)
     amount = "" if screen.operation is None else _amount(payment_text.notice_amount_minor(screen), currency)
     attendee = style.attendee
@@ -250,7 +257,7 @@ def _amber(screen: Amber, currency: Currency) -> Panel:
         attendee = _("If your wristband shows less than before, please ask at the till.")
     elif screen.notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         attendee = _("You get this much back.")
-    return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency)))
+    return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency, abilities)))
 
 
 def _amount(minor: int, currency: Currency) -> str:

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from dataclasses import replace
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, sentences, with_full_stop
+from reader.display import prompts
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.payment_text import cash_text, has_goods, payments_text, refund_instruction
+from reader.display.payment_text import cash_text, hand_over_text, has_goods, payments_text
 from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket
 from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
 from reader.orders.order import CheckoutOrder
+from reader.payments.abilities import Abilities
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
 from reader.payments.top_ups import ARM_AGAIN, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
-from reader.payments.wristband import WristbandHandler
+from reader.tap.cancellation import can_cancel
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
 
@@ -26,41 +28,53 @@ from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, P
 def open_order_panel(
     phase: Phase,
     currency: Currency,
-    offered: Collection[str],
+    abilities: Abilities,
     new_orders: tuple[str, ...],
     pending: PendingPayment | None,
 ) -> Panel | None:
     """Return the steady panel of a declined, partially paid or card order, or None if there is no such order.
 
-    `offered` are the available payment commands; `new_orders` are the commands that may replace a declined order.
+    `new_orders` are the commands that may replace a declined order.
     """
     if isinstance(phase, AwaitingTerminal | ConfirmingCharge):
         return _terminal_panel(phase, currency.format(phase.basket.amount_minor))
     basket = phase.unpaid if isinstance(phase, Idle) else phase.basket if isinstance(phase, Armed) else None
     if basket is None:
         return None
-    order, methods = basket.order, payment_choices(basket, offered)
+    order = basket.order
     if order is not None and pending is not None and pending.is_for(order):
-        handler = HANDLERS[pending.request.method]
+        handler, methods = HANDLERS[pending.request.method], payment_choices(basket, abilities)
         others = (choice for choice in methods if choice not in {handler.command, handler.prompt})
         due, choices = currency.format(order.due_minor), (handler.command, *others, Choice.CANCEL)
         return Panel(Light.AMBER, pending.notice.title, due, pending.attendee, pending.staff, choices)
     is_armed = isinstance(phase, Armed)
-    choices = (
-        (*methods, Choice.CANCEL) if is_armed else (*methods, WristbandHandler.command, Choice.CANCEL, *new_orders)
-    )
+    cancel = (Choice.CANCEL,) if can_cancel(order, is_armed=is_armed) else ()
+    choices = (*payment_choices(basket, abilities, is_armed=is_armed), *cancel, *(() if is_armed else new_orders))
     if basket.is_paid_by_card:
         panel = _paid_top_up(basket, is_armed=is_armed)
     elif order is not None and order.payments:
-        panel = _partially_paid(order, currency)
+        panel = _partially_paid(basket, order, currency, abilities)
     elif is_armed:
         return None
     else:
-        panel = _unpaid(basket)
+        panel = _unpaid(basket, currency, abilities)
     # Below a progress bar there is room for only one sentence.
     shortened = "" if panel.progress and basket.cash_minor is not None else panel.staff
     amount, staff = currency.format(basket.amount_minor), with_cash_text(shortened, basket, currency)
-    return replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
+    panel = replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
+    return replace(panel, pays_guest=basket.operation in PAYS_GUEST)
+
+
+def give_back_text(basket: Basket, currency: Currency, abilities: Abilities) -> str:
+    """Say in brief how an amount goes to the guest. Empty if staff may choose, or if it goes onto a wristband."""
+    method = None if basket.order is None else basket.order.required_method
+    if method is not None:
+        amount = currency.format(basket.amount_minor)
+        return prompts.method_prompt(HANDLERS[method].refund_instruction, method, amount, abilities)
+    is_barred = (
+        basket.operation is Operation.REFUND and abilities.has_antenna and not abilities.can_tap(Operation.REFUND)
+    )
+    return prompts.NOT_ONTO_WRISTBAND if is_barred else ""
 
 
 def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:
@@ -100,7 +114,7 @@ def unseen_sale_panel(order: CheckoutOrder, currency: Currency) -> Panel:
     """Return the panel for a sale or refund that completed just before a restart, without being displayed."""
     total, choices = currency.format(abs(order.total_minor + order.rounding_minor)), (Choice.SERVED,)
     if order.total_minor < 0:
-        staff = sentences(_("Given back before the restart."), refund_instruction(order, currency))
+        staff = sentences(_("Given back before the restart."), hand_over_text(order, currency))
         return Panel(Light.AMBER, _("GIVEN BACK"), total, _("You get this much back."), staff, choices)
     paid = _("Paid before the restart: do not take the money again.")
     if payments := payments_text(order.payments, currency):
@@ -113,11 +127,12 @@ def unseen_sale_panel(order: CheckoutOrder, currency: Currency) -> Panel:
     return Panel(Light.AMBER, _("PAID: SERVE"), total, _("This is paid."), staff, choices)
 
 
-def _unpaid(basket: Basket) -> Panel:
+def _unpaid(basket: Basket, currency: Currency, abilities: Abilities) -> Panel:
     if basket.operation in PAYS_GUEST:
         title = OPERATIONS[basket.operation].waiting_title
-        return Panel(Light.PLAIN, title, "", _("One moment, please."), _("It has not been given back yet."))
-    staff: str = _("Have it paid in another way.")
+        staff = sentences(_("It has not been given back yet."), give_back_text(basket, currency, abilities))
+        return Panel(Light.PLAIN, title, "", _("One moment, please."), staff)
+    staff = _("Have it paid in another way.")
     if basket.operation in TOP_UPS:
         staff = _("Try the card again, or take cash and {choose}.").format(choose=ARM_AGAIN)
     return Panel(Light.PLAIN, _("NOT PAID"), attendee=NOT_CHARGED, staff=staff)
@@ -127,23 +142,22 @@ def _paid_top_up(basket: Basket, *, is_armed: bool) -> Panel:
     title, staff = OPERATIONS[basket.operation].waiting_title, _("Paid by card: take no cash.")
     if is_armed:
         attendee = _("Hold your wristband to the reader.")
-        return Panel(Light.PLAIN, title, attendee=attendee, staff=staff, asks_for_wristband=True)
+        return Panel(Light.PLAIN, title, attendee=attendee, staff=staff)
     staff = _("Paid by card, but not on a wristband yet: {choose}, or cancel and refund the card.")
     return Panel(Light.AMBER, title, attendee=_("One moment, please."), staff=staff.format(choose=ARM_AGAIN))
 
 
-def _partially_paid(order: CheckoutOrder, currency: Currency) -> Panel:
+def _partially_paid(basket: Basket, order: CheckoutOrder, currency: Currency, abilities: Abilities) -> Panel:
     payments = payments_text(order.payments, currency)
     progress = (abs(order.total_minor - order.remaining_minor), abs(order.total_minor))
     if order.total_minor < 0:
-        method = order.required_method
-        instruction = "" if method is None else HANDLERS[method].refund_instruction
-        staff = instruction or _("{payments} given back.").format(payments=payments)
+        staff = give_back_text(basket, currency, abilities) or _("{payments} given back.").format(payments=payments)
         return Panel(Light.PLAIN, _("STILL TO GIVE"), "", _("One moment, please."), staff, progress=progress)
-    attendee, staff = _("Another wristband, or another way to pay."), _("{payments} paid.").format(payments=payments)
+    attendee = _("Another wristband, or another way to pay.") if abilities.can_tap(Operation.SALE) else _("Please pay.")
+    staff = _("{payments} paid.").format(payments=payments)
     if is_limited_to_goods(order):
         attendee = staff = _("A voucher pays for goods only.")
-    return Panel(Light.PLAIN, _("STILL TO PAY"), "", attendee, staff, progress=progress, asks_for_wristband=True)
+    return Panel(Light.PLAIN, _("STILL TO PAY"), "", attendee, staff, progress=progress)
 
 
 def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> Panel:

@@ -9,18 +9,27 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind
-from mesh.messages import _, join, sentences
+from mesh.messages import Message, _, join, sentences
 from mesh.shell.system.output import Json
+from reader.display import prompts
 from reader.display.notices import notice_style
 from reader.orders.operations import PAYS_GUEST
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import voucher
+from reader.payments.abilities import Abilities
 from reader.payments.cash import CashHandler
 from reader.payments.handler import PaymentNotice
-from reader.payments.table import HANDLERS
+from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
+from reader.tap.cancellation import can_cancel
 from reader.tap.events import Amber, OrderSettled, TapNotice
 
 _CASH_NOTICES: Final = frozenset({CashHandler.refund_notice, CashHandler.repayment_notice})
+_METHOD_BY_NOTICE: Final = {
+    notice: handler.method
+    for handler in HANDLERS_BY_COMMAND.values()
+    for notice in (handler.refund_notice, handler.repayment_notice)
+    if notice is not None
+}
 _ASK_FOR_PAYMENT: Final = frozenset(
     {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST, TapNotice.CARD_NOT_CHARGED, TapNotice.TOO_MANY_PARTS}
 )
@@ -36,28 +45,54 @@ def payments_text(payments: Iterable[OrderPayment], currency: Currency) -> str:
     return join(", ", (handler.amount_text.format(amount=amount) for handler, amount in amounts))
 
 
-def notice_text(screen: Amber, currency: Currency) -> str:
+def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     """Fill in the staff text of an order notice or of a payment method's notice."""
     notice, order, amount = screen.notice, screen.order, currency.format(notice_amount_minor(screen))
     in_cash = "" if notice in _CASH_NOTICES else cash_text(screen.cash_minor, currency)
     if isinstance(notice, PaymentNotice):
-        return sentences(notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose), in_cash)
+        text: str = notice.staff.format(amount=amount, note=screen.note or "?", choose=notice.choose)
+        if notice in _METHOD_BY_NOTICE:
+            text = prompts.method_prompt(text, _METHOD_BY_NOTICE[notice], amount, abilities)
+        return sentences(text, in_cash)
     payments = "" if order is None else payments_text(order.payments, currency)
-    is_repaid = notice is TapNotice.SOLD_BEFORE_RESTART and screen.is_refund and screen.operation is Operation.SALE
-    text = (_REPAID_BEFORE_RESTART if is_repaid else notice_style(notice, screen.operation).staff).format(
+    text = _template(screen).format(
         amount=amount,
         # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
         pay=_("give back") if screen.operation in PAYS_GUEST else join(", ", (_("pay"), payments)),
         payments=payments and join("", (", ", payments)),
         reason=screen.note and join("", (": ", screen.note)),
-        instruction="" if order is None else refund_instruction(order, currency),
+        instruction=_next_step(screen, currency, abilities),
     )
+    if notice is TapNotice.STILL_TO_PAY and screen.operation not in PAYS_GUEST:
+        text = sentences(text, _("'cancel' gives back what was paid."))
+    if notice is TapNotice.CARD_NOT_CHARGED and screen.operation is Operation.SALE:
+        needs_float = not (abilities.has_open_drawer or abilities.can_tap(Operation.SALE))
+        text = sentences(text, prompts.OPEN_DRAWER if needs_float else "")
     if notice is TapNotice.PART_CREDITED:
         return sentences(text, hand_back_text(order, currency))
     if notice in _ASK_FOR_PAYMENT:
         is_limited = order is not None and voucher.is_limited_to_goods(order)
         return sentences(text, voucher.GOODS_ONLY_TEXT if is_limited else "", in_cash)
     return sentences(text, screen.note) if notice is TapNotice.ASK_TERMINAL else text
+
+
+def _template(screen: Amber) -> Message:
+    match screen.notice:
+        case TapNotice.SOLD_BEFORE_RESTART if screen.is_refund and screen.operation is Operation.SALE:
+            return _REPAID_BEFORE_RESTART
+        case TapNotice.CARD_NOT_CHARGED if not can_cancel(screen.order, is_armed=False):
+            return _("{amount} was not refunded to the card{reason}. Try again.")
+        case _:
+            return notice_style(screen.notice, screen.operation).staff
+
+
+def _next_step(screen: Amber, currency: Currency, abilities: Abilities) -> str:
+    order = screen.order
+    if order is not None and order.is_settled:
+        return hand_over_text(order, currency)
+    if order is not None and order.required_method is not None:
+        return refund_prompt(order, currency, abilities)
+    return prompts.rest_prompt(screen.operation or Operation.SALE, abilities)
 
 
 def notice_amount_minor(screen: Amber) -> int:
@@ -72,19 +107,21 @@ def cash_text(cash_minor: int | None, currency: Currency) -> str:
     return "" if cash_minor is None else _("In cash, rounded: {amount}.").format(amount=currency.format(cash_minor))
 
 
-def refund_instruction(order: CheckoutOrder, currency: Currency) -> str:
-    """Tell staff the next step of an order that pays the guest: one that is under way, or settled but not displayed."""
-    if order.is_settled:
-        # Staff have seen the screens of all earlier payments.
-        cash_minor = OrderSettled(order).change_minor
-        hand_out = _("Hand out {amount} in cash, unless that was done.").format(amount=currency.format(cash_minor))
-        serve = _("Serve {items}, unless that was done.").format(items=order.summary)
-        return sentences(hand_out if cash_minor else _("Do not give it back again."), serve if has_goods(order) else "")
-    if order.required_method is None:
-        return _("Give it back in cash, by card or, at a till, onto a wristband.")
-    notice = HANDLERS[order.required_method].refund_notice
-    due_minor = order.cash_due_minor if order.required_method is PaymentMethod.CASH else order.due_minor
-    return notice.staff.format(amount=currency.format(-due_minor), choose=notice.choose)
+def hand_over_text(order: CheckoutOrder, currency: Currency) -> str:
+    """Tell staff what to hand over for a settled refund whose last payment was not displayed."""
+    cash_minor = OrderSettled(order).change_minor
+    hand_out = _("Hand out {amount} in cash, unless that was done.").format(amount=currency.format(cash_minor))
+    serve = _("Serve {items}, unless that was done.").format(items=order.summary)
+    return sentences(hand_out if cash_minor else _("Do not give it back again."), serve if has_goods(order) else "")
+
+
+def refund_prompt(order: CheckoutOrder, currency: Currency, abilities: Abilities) -> str:
+    """Tell staff how the next part of a refund returns to the method that paid it."""
+    method = order.required_method
+    assert method is not None
+    notice = HANDLERS[method].refund_notice
+    amount = currency.format(-(order.cash_due_minor if method is PaymentMethod.CASH else order.due_minor))
+    return prompts.method_prompt(notice.staff.format(amount=amount, choose=notice.choose), method, amount, abilities)
 
 
 def has_goods(order: CheckoutOrder | None) -> bool:

@@ -7,6 +7,7 @@ from mesh.messages import _
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder
 from reader.payments import handler
+from reader.payments.abilities import Abilities
 
 
 class BankCardHandler(handler.PaymentHandler):
@@ -30,10 +31,10 @@ class BankCardHandler(handler.PaymentHandler):
         _("The guest must pay {amount} back: {choose} to charge the guest's card."),
         type_or_touch("type 'card'", label),
     )
-    unavailable_text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
 
-    def is_offered(self, equipment: handler.PaymentEquipment) -> bool:
-        return equipment.has_card_terminal
+    def obstacle(self, abilities: Abilities) -> str:
+        text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
+        return "" if abilities.has_card_terminal else text
 
     def pay(
         self, request: handler.Pay, order: CheckoutOrder, context: handler.PaymentContext

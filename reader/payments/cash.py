@@ -14,6 +14,7 @@ from mesh.messages import _
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler
+from reader.payments.abilities import Abilities
 
 BELOW_SMALLEST_COIN: Final = handler.PaymentNotice(
     "below_smallest_coin",
@@ -45,13 +46,11 @@ class CashHandler(handler.PaymentHandler):
         _("The guest must pay {amount} back: take it from the guest and {choose}."),
         type_or_touch("type 'cash'", label),
     )
-    unavailable_text = _(
-        "the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'"
-    )
     opens_drawer = True
 
-    def is_offered(self, equipment: handler.PaymentEquipment) -> bool:
-        return equipment.has_open_drawer
+    def obstacle(self, abilities: Abilities) -> str:
+        text = _("the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'")
+        return "" if abilities.has_open_drawer else text
 
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
         return handler.Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.command] else None

@@ -10,12 +10,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from mesh.core.kinds import Role
+from mesh.core.kinds import Operation, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import Message
 from mesh.views.register.vouchers import Redemption
 from reader.orders.intent import Basket
 from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments.abilities import Abilities
 from reader.wristbands.terms import VenueTerms
 
 
@@ -100,12 +101,6 @@ class PaymentContext:
     """The request of this method that awaits confirmation for this order."""
 
 
-@dataclass(frozen=True, slots=True)
-class PaymentEquipment:
-    has_open_drawer: bool
-    has_card_terminal: bool
-
-
 class PaymentHandler:
     """Base class of payment methods. By default a method is always offered and pays the amount due at once."""
 
@@ -129,8 +124,6 @@ class PaymentHandler:
     prompt: str = ""
     """The choice to offer instead of `command` if staff must enter a value first."""
     prompt_example: str = ""
-    unavailable_text: str = ""
-    """The rejection when :meth:`is_offered` is false. If empty, the typed command is accepted anyway."""
     uses_antenna: bool = False
     opens_drawer: bool = False
     is_token: bool = False
@@ -138,9 +131,13 @@ class PaymentHandler:
     return_token_text: str = ""
     """The instruction to return the token when its order is cancelled."""
 
-    def is_offered(self, equipment: PaymentEquipment) -> bool:
-        """Return True if every unpaid order gets a button for `command`."""
-        return bool(self.command) and not self.prompt
+    def obstacle(self, abilities: Abilities) -> str:
+        """Return the reason why this register rejects the method's commands now, or an empty string."""
+        return ""
+
+    def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
+        """Return True if prompts and buttons may offer this method for an amount that is due as this operation."""
+        return not self.obstacle(abilities)
 
     def payable_minor(self, order: CheckoutOrder) -> int:
         """Return the most that this method may pay of the order's remaining amount."""

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from mesh.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket
 from reader.orders.operations import TOP_UPS
+from reader.payments.abilities import Abilities
 from reader.payments.bank_card import BankCardHandler
 from reader.payments.cash import CashHandler
 from reader.payments.gift import GiftHandler
-from reader.payments.handler import PaymentEquipment, PaymentHandler
+from reader.payments.handler import PaymentHandler
 from reader.payments.voucher import VoucherHandler
 from reader.payments.wristband import WristbandHandler
 
@@ -21,21 +22,40 @@ HANDLERS: Final[Mapping[PaymentMethod, PaymentHandler]] = {
 }
 """One handler for each payment method, in the order of buttons and of `help`."""
 HANDLERS_BY_COMMAND: Final = {handler.command: handler for handler in HANDLERS.values() if handler.command}
+FLOAT: Final = "float"
+"""The choice that stands in for `cash` while the drawer is closed."""
 
 
-def offered_payments(equipment: PaymentEquipment) -> tuple[str, ...]:
-    """Return the commands of the methods that get a button on every unpaid order."""
-    return tuple(handler.command for handler in HANDLERS.values() if handler.is_offered(equipment))
+def offered_payments(abilities: Abilities) -> tuple[str, ...]:
+    """Return the commands that settle any order at this register now, without a tap or a number."""
+    direct = (handler for handler in HANDLERS_BY_COMMAND.values() if not handler.prompt)
+    return tuple(handler.command for handler in direct if not handler.obstacle(abilities))
 
 
-def payment_choices(basket: Basket, offered: Collection[str]) -> tuple[str, ...]:
-    """Return the ways to pay for `basket` other than presenting a wristband."""
-    order = basket.order
+def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = True) -> tuple[str, ...]:
+    """Return the commands that can settle `basket` here. A basket that is not armed needs one for a tap too."""
+    order, operation = basket.order, basket.operation
+    required = None if order is None else order.required_method
+    can_arm = not is_armed and required in {None, PaymentMethod.WRISTBAND} and abilities.can_tap(operation)
+    arm = (WristbandHandler.command,) if can_arm else ()
     if order is None or order.top_up is not None:
-        is_unpaid_top_up = order is None and basket.operation in TOP_UPS and basket.amount_minor > 0
-        return (BankCardHandler.command,) if is_unpaid_top_up and BankCardHandler.command in offered else ()
-    if order.required_method is not None:
-        handler = HANDLERS[order.required_method]
-        return (handler.command,) if handler.command and not handler.uses_antenna else ()
-    prompts = [handler.prompt for handler in HANDLERS.values() if handler.prompt and handler.payable_minor(order) > 0]
-    return (*(command for command in HANDLERS_BY_COMMAND if command in offered), *prompts)
+        is_unpaid_top_up = order is None and operation in TOP_UPS and basket.amount_minor > 0
+        by_card = is_unpaid_top_up and abilities.has_card_terminal and abilities.can_tap(operation)
+        return (BankCardHandler.command, *arm) if by_card else arm
+    if required is not None:
+        return arm if HANDLERS[required].uses_antenna else _direct_choices([HANDLERS[required]], abilities)
+    handlers = HANDLERS_BY_COMMAND.values()
+    prompts = [
+        handler.prompt
+        for handler in handlers
+        if handler.prompt and handler.can_settle(operation, abilities) and handler.payable_minor(order) > 0
+    ]
+    return (*_direct_choices([handler for handler in handlers if not handler.prompt], abilities), *prompts, *arm)
+
+
+def _direct_choices(handlers: list[PaymentHandler], abilities: Abilities) -> tuple[str, ...]:
+    choices = (
+        (FLOAT if handler.opens_drawer else "") if handler.obstacle(abilities) else handler.command
+        for handler in handlers
+    )
+    return tuple(filter(None, choices))

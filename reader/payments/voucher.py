@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from mesh.core.kinds import Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, sentences
 from mesh.views.register.voucher_number import VOUCHER_DIGITS, is_voucher_number, strip_separators, voucher_value
@@ -20,6 +21,7 @@ from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler
+from reader.payments.abilities import Abilities
 
 _CHOOSE: Final = type_or_touch("type 'voucher'", _("Voucher"))
 WRONG_LENGTH: Final = handler.PaymentNotice(
@@ -109,6 +111,9 @@ class VoucherHandler(handler.PaymentHandler):
     refund_instruction = _("Give the voucher back: it is good again.")
     is_token = True
     return_token_text = _("Give the voucher back.")
+
+    def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
+        return abilities.has_voucher_key
 
     def payable_minor(self, order: CheckoutOrder) -> int:
         return min(order.remaining_minor, order.goods_minor - _redeemed_minor(order))

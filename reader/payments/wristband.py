@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from mesh.core.kinds import Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
 from reader.payments import handler
+from reader.payments.abilities import NO_ANTENNA, Abilities
 
 
 class WristbandHandler(handler.PaymentHandler):
@@ -26,6 +28,12 @@ class WristbandHandler(handler.PaymentHandler):
         _("{amount} was paid by wristband, and goes back on that wristband: hold it to the reader."),
     )
     uses_antenna = True
+
+    def obstacle(self, abilities: Abilities) -> str:
+        return "" if abilities.has_antenna else NO_ANTENNA
+
+    def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
+        return abilities.can_tap(operation)
 
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:
         return handler.Pay(self.method, parse_amount(words[1:])) if words[:1] == [self.prompt] else None

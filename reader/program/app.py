@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -10,9 +10,8 @@ from typing import Final
 
 import trio
 
-from mesh.core.kinds import SELLING, Operation, Role
+from mesh.core.kinds import SELLING
 from mesh.core.log_flags import LogFlag
-from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.rules_version import announce_rules_version
@@ -25,8 +24,8 @@ from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.output import Output
 from mesh.views.config.seller import missing_seller_warning
 from reader.chips.profile import Antenna
-from reader.display.panel_parts import Choice
 from reader.display.translation import ENGLISH, Translator
+from reader.payments.abilities import Abilities
 from reader.program.closing import NightCloser, announce_closing, announce_opening
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
@@ -37,9 +36,10 @@ from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
-from reader.screen.command_parser import help_rows, normalise_command
+from reader.screen.command_parser import normalise_command
 from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
+from reader.screen.help import checkout_help, register_help
 from reader.screen.live import LiveScreen
 from reader.screen.page_info import PageInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
@@ -126,20 +126,18 @@ class _ReaderApp:
     ) -> None:
         self._program, self._journal, self._fiscal, self._equipment = program, journal, fiscal, equipment
         device, runtime, identity = program.device, program.device.surroundings, identity_of(program.device)
-        self._choices = allowed_choices(identity.roles)
+        self._identity, self._venue = identity, venue
         self.gc_pauses = GcPauseTimer()
         recorder = LatencyRecorder(runtime.monotonic_us, lambda: self.gc_pauses.total_us)
-        self._console = LineDisplay(program, venue)
-        self._console.takes_wristbands = equipment.takes_wristbands
+        self._console = LineDisplay(program, venue, self._abilities)
         self._catch_up = CatchUpReporter(device, program.output)
         self._live = LiveScreen(
             machine=lambda: self.tap_loop.machine,
             currency=lambda: venue.currency,
-            sells=lambda: (*self._choices, *equipment.payment_choices()),
+            abilities=self._abilities,
             now_us=runtime.monotonic_us,
             painted=self._on_painted,
             obstacle=self._obstacle,
-            takes_wristbands=equipment.takes_wristbands,
             backlog=lambda: self._catch_up.backlog,
         )
         self._statement_times = StatementTimes(device, self._live)
@@ -151,12 +149,24 @@ class _ReaderApp:
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
         self.tap_loop.on_read = equipment.register.sightings.add
-        register, offered = equipment.register, equipment.payment_choices
+        register = equipment.register
         self._closer = NightCloser(
             device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
         )
         self._input = StaffInput(
-            device, register, self._console, self._live, commands, offered, fiscal, self._closer.close
+            device, register, self._console, self._live, commands, self._abilities, fiscal, self._closer.close
+        )
+
+    def _abilities(self) -> Abilities:
+        return self._equipment.abilities(self._identity.roles, self._venue.terms())
+
+    def _help_rows(self) -> list[str]:
+        abilities, views = self._abilities(), self._program.device.views
+        return checkout_help(abilities) + register_help(
+            abilities,
+            has_prices=views.catalogue.current() is not None,
+            has_staff=views.staff.current() is not None,
+            has_printer=self._equipment.printing is not None,
         )
         for printer in printers:
             printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
@@ -176,8 +186,7 @@ class _ReaderApp:
                 self._program.device,
                 self._equipment.register,
                 partial(_is_online, self._program),
-                self._choices,
-                self._equipment.payment_choices,
+                self._abilities,
                 prints=self._equipment.printing is not None,
                 courier_by=self._fiscal.courier_by,
                 backlog=lambda: self._catch_up.backlog,
@@ -215,9 +224,9 @@ class _ReaderApp:
                 case "status":
                     self._console.show_status(self.tap_loop.machine)
                 case "help" | "?" if is_full_screen:
-                    self._live.show_rejection(", ".join(help_rows(self._choices)))
+                    self._live.show_rejection(", ".join(checkout_help(self._abilities())))
                 case "help" | "?":
-                    self._console.show_help(self._choices, self.tap_loop.machine)
+                    self._console.show_help(self._help_rows(), self.tap_loop.machine)
                 case _:
                     await self._input.handle_line(line)
 
@@ -318,19 +327,3 @@ async def verify_acknowledgements(device: Device) -> None:
         backlog = device.node.backlog(trio.current_time())
         is_receiving = backlog is not None and not backlog.is_stalled
         await trio.sleep(0 if busy and not is_receiving else ACKNOWLEDGEMENT_POLL_S)
-
-
-OPERATION_BY_CHOICE: Final[Mapping[Choice, Operation]] = {
-    Choice.SALE: Operation.SALE,
-    Choice.TOP_UP: Operation.TOP_UP,
-    Choice.REFUND: Operation.REFUND,
-    Choice.PAYOUT: Operation.PAYOUT,
-    Choice.CORRECT: Operation.REISSUE,
-    Choice.ISSUE: Operation.ISSUE,
-    Choice.REISSUE: Operation.REISSUE,
-}
-
-
-def allowed_choices(roles: frozenset[Role]) -> tuple[Choice, ...]:
-    """Return the operations that staff may select on a device with these roles."""
-    return tuple(choice for choice, operation in OPERATION_BY_CHOICE.items() if REQUIRED_ROLE[operation] in roles)

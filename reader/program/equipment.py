@@ -9,17 +9,18 @@ from typing import Literal
 import trio
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Role
 from mesh.shell.devices.device import Device
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.worker import CardTerminalWorker
-from reader.payments.handler import PaymentEquipment
-from reader.payments.table import offered_payments
+from reader.payments.abilities import Abilities
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
 from reader.register.print_queue import PrintQueue
 from reader.register.printer import Printer
 from reader.tap.commands import Command
 from reader.tap.events import RequestCardPayment
+from reader.wristbands.terms import VenueTerms
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +42,15 @@ class Equipment:
     tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Background tasks that the caller must run."""
 
-    def payment_choices(self) -> tuple[str, ...]:
-        """Return the payment methods to offer besides wristbands. Cash requires an opening drawer count."""
-        return offered_payments(PaymentEquipment(self.register.drawer.state.is_open, self.takes_cards))
+    def abilities(self, roles: frozenset[Role], terms: VenueTerms | None) -> Abilities:
+        """Describe what the register can do now. Cash requires an opening drawer count."""
+        return Abilities(
+            roles,
+            has_antenna=self.takes_wristbands,
+            has_open_drawer=self.register.drawer.state.is_open,
+            has_card_terminal=self.takes_cards,
+            has_voucher_key=terms is not None and terms.card_mac_key is not None,
+        )
 
 
 async def open_equipment(

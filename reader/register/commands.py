@@ -31,7 +31,6 @@ from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
-from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
 from reader.register.own_sales import (
@@ -47,12 +46,6 @@ from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
 from reader.tap.commands import RefundOrder
 
-REGISTER_HELP: Final = (
-    "order 2 beer, 1 cup back, same, "
-    + ", ".join(handler.example or handler.command for handler in HANDLERS_BY_COMMAND.values()),
-    "sign in 4711, float 100.00, put in 20, take out 50 safe, report, count 82.50",
-    "receipt, print 412, back 412 fries, print report, print z, print z 3",
-)
 _REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
 _AMOUNT_AND_NOTE: Final = re.compile(r"(\S+)(?:\s+(.*))?")
 _PRINT_REPORT: Final = re.compile(r"print (?:x|report|x[ -]?report|(?P<z>z|z[ -]?report) ?(?P<number>\d{1,20})?)")

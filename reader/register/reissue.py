@@ -46,6 +46,10 @@ class CannotReissue(LocalError):
     """The account cannot be moved or corrected now, and nothing was changed."""
 
 
+def is_account_command(line: str) -> bool:
+    return line.partition(" ")[0] in {"reissue", "correct"}
+
+
 async def parse_account_command(
     line: str, device: Device, last: LastPresented, sighted: Callable[[bytes], Sequence[bytes]] = lambda card: ()
 ) -> NewOrder | None:

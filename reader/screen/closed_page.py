@@ -22,6 +22,7 @@ from mesh.messages import _, sentences
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.display.translation import ENGLISH, Translator
+from reader.payments.abilities import Abilities
 from reader.screen.live import LiveScreen
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.touch_queue import TouchQueue
@@ -65,7 +66,11 @@ async def show_closed(
     """Serve the CLOSED page until a restart could succeed."""
     reason = sentences(ELSEWHERE, UNFINISHED if progress.has_started else "", f"{failure}.")
     live = LiveScreen(
-        lambda: TapState(Idle(), ()), lambda: NO_CURRENCY, tuple, SYSTEM_RUNTIME.monotonic_us, obstacle=lambda: reason
+        lambda: TapState(Idle(), ()),
+        lambda: NO_CURRENCY,
+        Abilities,
+        SYSTEM_RUNTIME.monotonic_us,
+        obstacle=lambda: reason,
     )
     endpoint = await open_loopback_endpoint(directory, port)
     output.emit("closed", f"CLOSED  {reason}", reason=reason, address=endpoint.address, port=endpoint.port)

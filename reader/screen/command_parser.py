@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -11,7 +11,6 @@ from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
-from reader.display.panel_parts import Choice, command_examples
 from reader.orders.pricing import parse_order
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
@@ -23,12 +22,6 @@ from reader.tap.venue_views import NO_CURRENCY
 def normalise_command(line: str) -> str:
     """Convert to half-width lower case, with single spaces between words."""
     return " ".join(half_width(line).lower().split())
-
-
-def help_rows(choices: Collection[Choice]) -> list[str]:
-    """Return the rows of `help`: common commands, occasional till commands, and the rest."""
-    usual, rare = command_examples(choices)
-    return [", ".join(row) for row in ([*usual, "cancel", "void"], rare, ["status", "close", "quit"]) if row]
 
 
 _FIXED_COMMANDS: Final[Mapping[str, Command]] = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from mesh.commands.node import emit_status
@@ -10,14 +10,13 @@ from mesh.core.currency import Currency
 from mesh.shell.service.program import Program
 from mesh.views.wristbands.number import wristband_number
 from reader.display import lines
-from reader.display.panel_parts import Choice
-from reader.register.commands import REGISTER_HELP
+from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
-from reader.screen.command_parser import help_rows
 from reader.tap.commands import Display
 from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed
+from reader.tap.state import waiting_notice
 from reader.tap.venue_views import VenueViews
 
 
@@ -55,11 +54,10 @@ class DisplayGroup:
 class LineDisplay:
     """A `StaffDisplay` that writes text lines or JSON events to standard output."""
 
-    def __init__(self, program: Program, venue: VenueViews) -> None:
-        self._program, self._venue = program, venue
+    def __init__(self, program: Program, venue: VenueViews, abilities: Callable[[], Abilities]) -> None:
+        self._program, self._venue, self._abilities = program, venue, abilities
         self._now_us = program.device.surroundings.monotonic_us
         self._shown_us = 0
-        self.takes_wristbands = True
         self.last_seen: Balance | Red | None = None
         """The latest balance or decline, to which `correct` and a bare `reissue` refer."""
 
@@ -76,25 +74,24 @@ class LineDisplay:
         event, data = lines.fields(screen)
         if event in {"green", "red"}:
             data["stages_ms"] = {name: round(milliseconds, 3) for name, milliseconds in stages_ms.items()}
+        abilities = ALL_ABILITIES if isinstance(screen, Green) else self._abilities()  # A green light offers nothing.
         if isinstance(screen, Amber | CommandRejected):
-            data["staff"] = lines.notice_text(screen, self._venue.currency)
-        text = lines.format_line(screen, self._venue.currency, has_antenna=self.takes_wristbands)
-        self._program.emit(event, text, **data)
+            data["staff"] = lines.notice_text(screen, self._venue.currency, abilities)
+        elif isinstance(screen, Red):
+            data["staff"] = lines.decline_text(screen, abilities)
+        self._program.emit(event, lines.format_line(screen, self._venue.currency, abilities), **data)
 
     def show_foreign_tag(self, reason: str) -> None:
         self._program.emit("not_ours", f"AMBER  {reason}. Nothing was charged.", reason=reason)
 
-    def show_help(self, choices: Collection[Choice], state: TapState) -> None:
-        rows = [*help_rows(choices), *REGISTER_HELP]
-        self._program.emit("help", "\n".join(f"       {row}" for row in rows), commands=rows)
+    def show_help(self, rows: Sequence[str], state: TapState) -> None:
+        self._program.emit("help", "\n".join(f"       {row}" for row in rows), commands=list(rows))
         self.show_waiting_order(state)
 
     def show_waiting_order(self, state: TapState) -> None:
         if isinstance(state.phase, Armed):
-            basket = state.phase.basket
-            order = lines.order_text(basket, self._venue.currency)
-            data = lines.order_fields(basket)
-            self._program.emit("waiting", f"waiting: {order}; hold a wristband to the reader, or cancel", **data)
+            text = lines.notice_text(waiting_notice(state), self._venue.currency, self._abilities())
+            self._program.emit("waiting", f"waiting: {text}", **lines.order_fields(state.phase.basket))
 
     def show_status(self, state: TapState) -> None:
         """Print the device's status, the armed order and all unresolved torn taps."""

@@ -19,10 +19,11 @@ from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
+from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
 from reader.screen.outcomes import Outcome, PaidOrders, open_order_id, paid_order_id
-from reader.tap.events import Amber, Balance, OrderSettled, Screen, TapNotice
+from reader.tap.events import Amber, Balance, Green, OrderSettled, Screen, TapNotice
 from reader.tap.machine import TapState
 from reader.tap.payment_flow import cash_due_minor
 
@@ -48,21 +49,20 @@ class LiveScreen:
         self,
         machine: Callable[[], TapState],
         currency: Callable[[], Currency],
-        sells: Callable[[], tuple[str, ...]],
+        abilities: Callable[[], Abilities],
         now_us: Callable[[], int],
         painted: Callable[[bytes, int], None] | None = None,
         obstacle: Callable[[], str | None] = lambda: None,
         *,
-        takes_wristbands: bool = True,
         backlog: Callable[[], Backlog | None] = lambda: None,
     ) -> None:
-        """`sells` returns the offered commands, and `obstacle` a reason to take no orders.
+        """`abilities` returns what prompts may offer, and `obstacle` a reason to take no orders.
 
         `painted(tap_id, at_us)` is called once for each tap result that a page has painted.
         """
-        self._machine, self._currency, self._sells, self._obstacle = machine, currency, sells, obstacle
+        self._machine, self._currency, self._abilities, self._obstacle = machine, currency, abilities, obstacle
         self._now_us, self._painted = now_us, painted
-        self._takes_wristbands, self._backlog = takes_wristbands, backlog
+        self._backlog = backlog
         self.number = 0
         """The sequence number of the state that all screens share."""
         self.operator = CONSOLE
@@ -89,9 +89,9 @@ class LiveScreen:
             return  # A late "nothing to cancel" must not hide that the order was paid.
         if isinstance(screen, Amber) and screen.notice is TapNotice.STILL_ARMED:
             return  # The steady panel shows the armed order once the current result expires.
-        self._update(
-            panels.transient_panel(screen, self._currency()), panels.sound_for(screen), panels.decided_tap_id(screen)
-        )
+        abilities = ALL_ABILITIES if isinstance(screen, Green) else self._abilities()  # A green light offers nothing.
+        transient = panels.transient_panel(screen, self._currency(), abilities)
+        self._update(transient, panels.sound_for(screen), panels.decided_tap_id(screen))
         self._balance = screen if isinstance(screen, Balance) else None
         self._is_operators = not isinstance(screen, Balance)
         self._paid_order = paid_order_id(screen)
@@ -163,9 +163,7 @@ class LiveScreen:
 
     def current(self, screen: str = CONSOLE) -> ScreenState:
         currency, backlog, machine = self._currency(), self._backlog(), self._machine()
-        steady = panels.steady_panel(machine, currency, self._sells(), self._obstacle(), backlog)
-        if not self._takes_wristbands:
-            steady = panels.without_wristbands(steady)
+        steady = panels.steady_panel(machine, currency, self._abilities(), self._obstacle(), backlog)
         number, transient = self._replies.get(screen, (self.number, self._transient))
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)

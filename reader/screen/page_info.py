@@ -21,9 +21,11 @@ from mesh.replication.backlog import Backlog
 from mesh.shell.devices.device import Device
 from mesh.shell.service.status import StatusReporter
 from mesh.views.lists.stock import stock_levels_at
-from reader.display.panel_parts import Choice
+from reader.display.panel_parts import order_choices
 from reader.orders.local_time import format_local_time
 from reader.orders.order_id import id_in_nonce
+from reader.payments.abilities import Abilities
+from reader.payments.table import offered_payments
 from reader.register.commands import Register, minute_now
 from reader.register.own_sales import scan_own_entries
 from reader.screen.outcomes import PAID_ORDERS_MAX
@@ -44,8 +46,7 @@ class PageInfo:
         device: Device,
         register: Register,
         has_network: Callable[[], bool],
-        order_commands: tuple[Choice, ...],
-        payment_commands: Callable[[], tuple[str, ...]],
+        abilities: Callable[[], Abilities],
         *,
         prints: bool = False,
         courier_by: Callable[[], str] = str,
@@ -53,12 +54,7 @@ class PageInfo:
     ) -> None:
         self._courier_by, self._backlog = courier_by, backlog
         self._device, self._register, self._has_network = device, register, has_network
-        self._order_commands, self._payment_commands, self._prints, self._reporter = (
-            order_commands,
-            payment_commands,
-            prints,
-            StatusReporter(device),
-        )
+        self._abilities, self._prints, self._reporter = abilities, prints, StatusReporter(device)
         self._here_only_minor = 0
         self._best_sellers: tuple[int, ...] = ()
         self._low_stock: dict[int, int] = {}
@@ -74,7 +70,7 @@ class PageInfo:
 
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
-        backlog = self._backlog()
+        backlog, abilities = self._backlog(), self._abilities()
         return RegisterInfo(
             name=self._device.certificate.name,
             minute=minute_now(),
@@ -82,8 +78,8 @@ class PageInfo:
             here_only_minor=self._here_only_minor,
             cashier=self._register.cashier_name,
             needs_sign_in=self._register.needs_sign_in,
-            may=self._order_commands,
-            takes=self._payment_commands(),
+            may=order_choices(abilities),
+            takes=offered_payments(abilities),
             has_staff=self._device.views.staff.current() is not None,
             prints=self._prints,
             courier_by=self._courier_by(),

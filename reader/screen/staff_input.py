@@ -14,12 +14,13 @@ from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
 from reader.messages import type_or_touch
 from reader.orders.pricing import at_current_prices, price_open_amount
+from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register.commands import Register, minute_now
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
-from reader.register.reissue import parse_account_command
+from reader.register.reissue import is_account_command, parse_account_command
 from reader.register.reply import RegisterReply
 from reader.screen.command_parser import normalise_command, parse_command
 from reader.screen.displays import LineDisplay
@@ -40,12 +41,12 @@ class StaffInput:
         lines: LineDisplay,
         live: LiveScreen,
         checkout: trio.MemorySendChannel[Command],
-        offered_payments: Callable[[], tuple[str, ...]],
+        abilities: Callable[[], Abilities],
         fiscal: FiscalDeadline,
         close_night: Callable[[], Awaitable[RegisterReply]],
     ) -> None:
         self._device, self._register, self._lines, self._live = device, register, lines, live
-        self._checkout, self._offered_payments = checkout, offered_payments
+        self._checkout, self._abilities = checkout, abilities
         self._fiscal, self._close_night = fiscal, close_night
         self._quota = SalesQuota(device)
         self._last_order = ""
@@ -118,11 +119,21 @@ class StaffInput:
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
         try:
+            if is_account_command(normalise_command(line)):
+                self._require_tap(Operation.REISSUE)  # First, because parsing may record a reimbursement.
             order = await parse_account_command(normalise_command(line), device, last, sighted)
             currency, prices = self._lines.currency, device.views.catalogue
-            return order or parse_command(line, currency, prices, minute_now(), is_fiscal=self._is_fiscal)
+            command = order or parse_command(line, currency, prices, minute_now(), is_fiscal=self._is_fiscal)
+            if isinstance(command, NewOrder) and command.operation is not Operation.SALE:
+                self._require_tap(command.operation)
         except LocalError as error:
             return InvalidCommand(message_of(error))
+        return command
+
+    def _require_tap(self, operation: Operation) -> None:
+        """Refuse an order that only a tap completes if every tap would be declined, before staff take any money."""
+        if obstacle := self._abilities().tap_obstacle(operation):
+            raise LocalError(_("{reason}. Nothing was changed").format(reason=obstacle))
 
     def _quota_obstacle(self, command: Command) -> str | None:
         match command:
@@ -141,7 +152,7 @@ class StaffInput:
             case NewOrder(operation=Operation.SALE) if self._register.needs_sign_in:
                 text = _("nobody is signed in here: {sign_in} and your PIN, then ring it up again")
                 return text.format(sign_in=type_or_touch("type 'sign in'", _("More, then Sign in")))
-            case Pay(method=method) if HANDLERS[method].command not in self._offered_payments():
-                return HANDLERS[method].unavailable_text or None
+            case Pay(method=method):
+                return HANDLERS[method].obstacle(self._abilities()) or None
             case _:
                 return None

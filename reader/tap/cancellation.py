@@ -28,11 +28,24 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
 
 
+def can_cancel(order: CheckoutOrder | None, *, is_armed: bool) -> bool:
+    """Return False for a started refund, unless `cancel` can skip the wristband that it waits for."""
+    if order is None or not _is_started_refund(order):
+        return True
+    return is_armed and bool(order.refunds_due and order.refunds_due[0].written_hash)
+
+
+def _is_started_refund(order: CheckoutOrder) -> bool:
+    return any(payment.amount_minor < 0 for payment in order.payments)
+
+
 def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
     """Ask for the wristbands that paid. On a second `cancel`, refund them in the ledger instead."""
     assert state.partial is not None
     order, phase = state.partial.order, state.phase
-    if any(payment.amount_minor < 0 for payment in order.payments):
+    if not can_cancel(order, is_armed=isinstance(phase, Armed)):
+        return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
+    if _is_started_refund(order):
         return _continue_refund_in_ledger(state, order, context)
     taps = split.wristband_payments(order)
     is_voiding = isinstance(phase, Armed) and phase.basket.operation is Operation.VOID and phase.basket.order is None
@@ -45,9 +58,7 @@ def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
 
 def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
     """Skip an absent wristband, so that a started refund does not wait for a guest who may never return."""
-    due = order.refunds_due[0] if order.refunds_due else None
-    if due is None or not due.written_hash or not isinstance(state.phase, Armed):
-        return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
+    due = order.refunds_due[0]
     updated = order.with_payment(due)
     state, torn_voids = _remove_torn_voids(state, [due])
     refund = events.RefundInLedger(updated, torn_voids), Show(order_notice(TapNotice.CREDITED, next_basket(order)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, TypeAlias
 
@@ -244,6 +244,8 @@ class Amber:
     """True if the order refunds a sale."""
     cash_minor: int | None = None
     """The amount in cash, if rounding changes it."""
+    basket: Basket | None = field(default=None, compare=False, repr=False)
+    """The waiting amount, which determines the methods that a prompt may offer."""
 
     @property
     def is_paid_by_card(self) -> bool:

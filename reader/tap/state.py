@@ -108,11 +108,23 @@ def armed_notice(
     return order_notice(notice or default, basket, previous)
 
 
+def waiting_notice(state: TapState) -> Amber:
+    """Return the notice that says how to complete the armed order."""
+    assert isinstance(state.phase, Armed)
+    basket = state.phase.basket
+    if basket.is_paid_by_card:
+        return order_notice(TapNotice.TOP_UP_PAID, basket)
+    if basket.order is not None and basket.order.payments:
+        return order_notice(TapNotice.STILL_TO_PAY, basket)
+    return armed_notice(basket, default=TapNotice.VOID_ARMED if basket.operation is Operation.VOID else TapNotice.ARMED)
+
+
 def order_notice(notice: AnyNotice, tap: Basket | Intent, previous: PreviousOrder = NO_PREVIOUS_ORDER) -> Amber:
     note = tap.note if isinstance(tap, Basket) and notice is TapNotice.ARMED else ""
     order = tap.order if tap.order is not None and tap.order.payments else None
+    basket, amount_minor = tap if isinstance(tap, Basket) else None, tap.amount_minor
     return Amber(
-        notice, tap.tap_id, tap.operation, tap.amount_minor, previous, note, order, tap.is_refund, tap.cash_minor
+        notice, tap.tap_id, tap.operation, amount_minor, previous, note, order, tap.is_refund, tap.cash_minor, basket
     )
 
 

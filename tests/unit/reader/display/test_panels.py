@@ -13,9 +13,9 @@ from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from mesh.replication.backlog import Backlog
 from reader.display.notices import notice_style
-from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound
+from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound, order_choices
 from reader.display.panels import transient_panel
-from reader.program.app import allowed_choices
+from reader.payments.abilities import Abilities
 from reader.screen.command_parser import parse_command
 from reader.screen.live import PAINT_S_MAX, LiveScreen
 from reader.screen.terminal_view import draw
@@ -25,7 +25,8 @@ from reader.tap.venue_views import NO_CURRENCY
 from tests.counter import EUR, Counter, World
 from tests.unit.tap_scenarios import ALL_NOTICES
 
-BOTH = (Choice.SALE, Choice.TOP_UP)
+BAR = Abilities(frozenset({Role.READER}))
+ORDERS = order_choices(Abilities())
 
 
 @dataclass
@@ -40,7 +41,7 @@ class Bar:
         self.live = LiveScreen(
             lambda: self.counter.machine,
             lambda: EUR,
-            lambda: BOTH,
+            Abilities,
             lambda: round(self.seconds * 1_000_000),
             lambda tap_id, at_us: self.painted.append((tap_id, at_us)),
         )
@@ -73,7 +74,7 @@ def test_order_waits_with_its_amount_until_it_is_cancelled(bar):
     assert bar.later(3600) == prompt
     cancelled = bar.show(bar.counter.cancel()).panel
     assert (cancelled.title, cancelled.attendee) == ("CANCELLED", "Nothing was charged.")
-    assert bar.later(6).choices == BOTH
+    assert bar.later(6).choices == ORDERS
 
 
 @pytest.mark.proves("S2.17")
@@ -82,7 +83,7 @@ def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_
     shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
     assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50 on your wristband.")
-    offered = (*BOTH, Choice.VOID, Choice.RECEIPT)
+    offered = (*ORDERS, Choice.VOID, Choice.RECEIPT)
     assert shown.panel.choices == offered, "it can be taken back, or the next order rung up, while green"
     after = bar.later(5)
     assert (after.light, after.title) == (Light.PLAIN, "READY")
@@ -114,7 +115,7 @@ def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
     bar.counter.hold(world.chip(2000), killed_before=Show)
     paid = bar.show(bar.counter.restart()).panel
     assert (paid.light, paid.title, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
-    assert paid.choices == (Choice.SERVED, *BOTH) and "not charged again" in paid.staff
+    assert paid.choices == (Choice.SERVED, *ORDERS) and "not charged again" in paid.staff
     assert enter_order(bar, 300).title == "TO PAY"
     bar.show(bar.counter.cancel())
     assert bar.later(60) == paid
@@ -152,9 +153,9 @@ def test_wristband_without_an_order_shows_its_balance(world, bar):
 
 
 def test_till_offers_what_its_role_allows_and_a_bar_only_sells():
-    assert allowed_choices(frozenset({Role.READER})) == (Choice.SALE,)
-    assert set(allowed_choices(frozenset({Role.TILL}))) == {Choice.TOP_UP, *RARE_CHOICES}
-    assert allowed_choices(frozenset({Role.COURIER, Role.MANAGER})) == ()
+    assert order_choices(Abilities(frozenset({Role.READER}))) == (Choice.SALE,)
+    assert set(order_choices(Abilities(frozenset({Role.TILL})))) == {Choice.TOP_UP, *RARE_CHOICES}
+    assert order_choices(Abilities(frozenset({Role.COURIER, Role.MANAGER}))) == ()
 
 
 def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing():
@@ -172,9 +173,7 @@ def test_correction_is_for_the_wristband_that_was_looked_at(bar):
 
 def test_terminal_lists_till_commands_if_there_is_room(world):
     machine = world.counter("till").machine
-    live = LiveScreen(
-        lambda: machine, lambda: EUR, lambda: allowed_choices(frozenset({Role.READER, Role.TILL})), lambda: 0
-    )
+    live = LiveScreen(lambda: machine, lambda: EUR, Abilities, lambda: 0)
     console = Console(force_terminal=True, color_system=None, width=80)
     for height, listed in ((22, True), (12, False)):
         drawn = draw(console, live.current(), 80, height)
@@ -186,9 +185,9 @@ def test_terminal_lists_till_commands_if_there_is_room(world):
 @pytest.mark.parametrize("is_stalled", [False, True])
 def test_reader_that_is_far_behind_shows_progress_instead_of_ready_and_takes_orders(world, is_stalled):
     machine, backlog = world.counter("bar").machine, Backlog(58_000, 100_000, is_stalled)
-    live = LiveScreen(lambda: machine, lambda: EUR, lambda: BOTH, lambda: 0, backlog=lambda: backlog)
+    live = LiveScreen(lambda: machine, lambda: EUR, lambda: BAR, lambda: 0, backlog=lambda: backlog)
     panel = live.current().panel
-    assert (panel.light, panel.title, panel.choices) == (Light.PLAIN, "CATCHING UP", BOTH)
+    assert (panel.light, panel.title, panel.choices) == (Light.PLAIN, "CATCHING UP", (Choice.SALE,))
     assert panel.staff.startswith("You can sell.") and ("network" in panel.staff) is is_stalled
     console = Console(force_terminal=True, color_system=None, width=80)
     for height in (22, 8):
@@ -214,7 +213,7 @@ def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar)
 
 
 def test_device_without_a_venue_document_says_so_and_offers_no_order(bar):
-    live = LiveScreen(lambda: bar.counter.machine, lambda: NO_CURRENCY, lambda: BOTH, lambda: 0)
+    live = LiveScreen(lambda: bar.counter.machine, lambda: NO_CURRENCY, Abilities, lambda: 0)
     assert live.current().panel.title == "NOT READY" and live.current().panel.choices == ()
 
 

@@ -29,10 +29,11 @@ from mesh.views.register.z_report import z_report_lines as report_lines
 from mesh.views.wristbands.number import find_wristband
 from reader.display import translation
 from reader.display.lines import notice_text
-from reader.display.panel_parts import Choice, Panel
+from reader.display.panel_parts import Panel
 from reader.display.panels import steady_panel, transient_panel
 from reader.display.payment_panels import settled_panel
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, summarise
+from reader.payments.abilities import Abilities
 from reader.register.receipt import ReceiptHeading, build_receipt
 from reader.tap.events import Amber, OrderSettled, TapNotice
 from reader.tap.phases import Idle
@@ -117,7 +118,7 @@ def test_reworded_sentences_keep_their_toml_keys():
     for current, original in reworded.items():
         assert any(current in message_id for message_id in ids), current
         assert set(re.findall(r"\{\w+\}", original)) <= set(re.findall(r"\{\w+\}", current))
-    panel = steady_panel(TapState(Idle(), ()), NO_CURRENCY, ())
+    panel = steady_panel(TapState(Idle(), ()), NO_CURRENCY, Abilities())
     assert "connect it" in panel.staff and german_texts().translate(panel.staff).startswith("Dieses Gerät kennt")
 
 
@@ -144,7 +145,7 @@ def shown_by(counters: list[Counter]) -> Iterator[str]:
         for screen in counter.screens:
             if (shown := transient_panel(screen, EUR)) is not None:
                 yield from texts_of(shown[0])
-        yield from texts_of(steady_panel(counter.machine, EUR, (Choice.SALE,)))
+        yield from texts_of(steady_panel(counter.machine, EUR, Abilities()))
 
 
 @pytest.mark.parametrize("operation", [None, *Operation])

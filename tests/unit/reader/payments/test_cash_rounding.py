@@ -12,6 +12,7 @@ from mesh.core.kinds import Kind, Operation
 from reader.display.lines import fields
 from reader.display.panels import steady_panel
 from reader.payments import cash
+from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.tap import events
 from tests.counter import EUR, Counter, greens, notices
@@ -52,7 +53,9 @@ def test_increment_is_an_amount_or_none():
 def test_sale_keeps_the_exact_tender_and_its_void_cancels_the_rounding(world, bar, due, tendered, rounding, change):
     world.round_cash_to(5)
     [armed] = order(bar, due)
-    assert fields(armed)[1]["cash_minor"] == abs(due + rounding) == steady_panel(bar.machine, EUR, ()).cash_minor
+    assert (
+        fields(armed)[1]["cash_minor"] == abs(due + rounding) == steady_panel(bar.machine, EUR, Abilities()).cash_minor
+    )
     assert f"In cash, rounded: {EUR.format(abs(due + rounding))}" in told([armed])
     [paid] = settled(bar.happens(Pay(CASH, tendered)))
     expected = {"amount_minor": due, "rounding_minor": rounding, "cash_minor": due + rounding, "change_minor": change}

@@ -15,9 +15,10 @@ from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_TENDERS_MAX
 from reader.display.lines import fields, format_line
 from reader.display.panel_parts import Choice, Panel
-from reader.display.panels import steady_panel, transient_panel, without_wristbands
+from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund, splits_token
 from reader.tap import events
@@ -154,7 +155,7 @@ def test_staff_choose_the_method_for_the_rest_that_no_payment_covers(world, bar)
     ring(bar, BEER, CUP_BACK)
     bar.hold(chip)
     refund_lines(bar, BEER)
-    assert "EUR 2.00 still to give back. Give it back in cash" in told(bar.hold(chip))
+    assert "EUR 2.00 still to give back. Hold a wristband to the reader, or type 'cash'" in told(bar.hold(chip))
     bar.hold(chip, torn_after=10)
     assert notices(bar.cancel()) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
     assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST] and not bar.stored
@@ -168,7 +169,7 @@ def test_guest_who_owes_money_for_a_refund_pays_in_parts_and_gets_change(world, 
     ring(bar, CUPS_BACK)
     bar.happens(Pay(CASH))
     assert "The guest must pay EUR 12.00 back: take it from the guest" in told(bar.void_last())
-    assert steady_panel(bar.machine, EUR, ("cash",)).title == "TO PAY BACK"
+    assert steady_panel(bar.machine, EUR, Abilities()).title == "TO PAY BACK"
     assert not greens(bar.hold(world.chip(2000))), "a wristband on the reader is not charged by accident"
     assert "EUR 7.00 still to pay" in told(bar.happens(Pay(CASH, 500)))
     bar.restart()
@@ -205,7 +206,7 @@ def test_card_terminal_screens_of_a_refund_never_ask_for_a_charge(world, bar):
     bar.void_last()
     assert "Refund of EUR 5.00 to the card" in told(bar.happens(Pay(CARD)))
     assert "Refund of EUR 5.00 to the card" in told(bar.cancel())
-    assert steady_panel(bar.machine, EUR, ()).title == "CARD REFUNDED?"
+    assert steady_panel(bar.machine, EUR, Abilities()).title == "CARD REFUNDED?"
     assert "was not refunded" in told(bar.happens(events.CardNotCharged()))
     assert "DID refund" in told(bar.terminal_said(events.CardCharged(), bar.at_terminal[-1][1]))
     bar.happens(Pay(CARD))
@@ -241,7 +242,7 @@ def test_reminder_after_a_restart_tells_the_direction(world, bar, item, method, 
         pay()
         bar.void_last()
     pay(events.Show)
-    text, panel = told(bar.restart()), without_wristbands(steady_panel(bar.machine, EUR, ()))
+    text, panel = told(bar.restart()), steady_panel(bar.machine, EUR, Abilities(has_antenna=False))
     assert console in text and page in panel.staff and Choice.SERVED in panel.choices
     assert "serve " not in f"{text} {panel.staff}".lower()
     if method is WRISTBAND:

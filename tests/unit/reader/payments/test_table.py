@@ -6,8 +6,9 @@ import pytest
 
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import Message
-from reader.display.panels import steady_panel, without_wristbands
-from reader.payments.handler import Pay, PaymentEquipment
+from reader.display.panels import steady_panel
+from reader.payments.abilities import Abilities
+from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payments
 from reader.screen.command_parser import parse_command
 from reader.tap.events import CardCharged
@@ -15,7 +16,7 @@ from reader.tap.phases import AwaitingTerminal
 from tests.counter import EUR, Counter
 from tests.unit.reader.tap.test_payment_flow import order, tenders
 
-OFFERED = offered_payments(PaymentEquipment(has_open_drawer=True, has_card_terminal=True))
+OFFERED = offered_payments(Abilities())
 
 
 @pytest.mark.parametrize("method", PaymentMethod)
@@ -38,7 +39,7 @@ def test_offered_method_pays_an_order_and_takes_its_refund(command: str, bar: Co
     method = HANDLERS_BY_COMMAND[command].method
     for begin in (lambda: order(bar, 650), bar.void_last):
         begin()
-        assert command in without_wristbands(steady_panel(bar.machine, EUR, OFFERED)).choices
+        assert command in steady_panel(bar.machine, EUR, Abilities(has_antenna=False)).choices
         bar.happens(Pay(method))
         if isinstance(bar.machine.phase, AwaitingTerminal):
             bar.happens(CardCharged())

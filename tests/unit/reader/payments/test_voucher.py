@@ -10,9 +10,9 @@ from mesh.errors import LocalError
 from mesh.views.register.voucher_number import group_digits, make_voucher_number, strip_separators, voucher_value
 from mesh.views.wristbands.view import WristbandsView
 from reader.display.lines import format_line
-from reader.display.panel_parts import Choice
 from reader.display.panels import steady_panel, transient_panel
 from reader.payments import voucher
+from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.screen.command_parser import parse_command
@@ -84,7 +84,7 @@ def test_forfeiting_part_of_a_voucher_needs_confirmation(world, bar):
     order(bar, 650)
     [prompt] = redeem(bar, TEN)
     assert notices([prompt]) == [voucher.WORTH_MORE] and "EUR 10.00" in format_line(prompt, EUR)
-    panel = steady_panel(bar.machine, EUR, (Choice.SALE, "cash"))
+    panel = steady_panel(bar.machine, EUR, Abilities())
     assert panel.choices[0] == "voucher" and "lose EUR 3.50" in panel.staff
     bar.happens(Pay(CASH, 100))
     assert notices(bar.happens(Pay(VOUCHER))) == [voucher.WRONG_LENGTH], "more would be lost now"
@@ -139,7 +139,7 @@ def test_voucher_is_valid_again_after_a_refund(world, bar):
     assert notices(bar.void_last()) == [HANDLERS[PaymentMethod.CASH].refund_notice]
     assert notices(bar.happens(Pay(CASH))) == [TapNotice.STILL_TO_PAY]
     assert notices(bar.happens(Pay(CASH))) == [HANDLERS[PaymentMethod.VOUCHER].refund_notice]
-    assert steady_panel(bar.machine, EUR, ()).choices == ("voucher", Choice.CANCEL)
+    assert steady_panel(bar.machine, EUR, Abilities()).choices == ("voucher",), "a started refund cannot be cancelled"
     assert settled(bar.happens(Pay(VOUCHER))) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
     order(bar, 1300)
     assert notices(redeem(bar, TEN)) == [TapNotice.STILL_TO_PAY]
@@ -169,10 +169,10 @@ def test_vouchers_pay_for_goods_but_not_for_deposits_or_tips(world, bar):
     bar.happens(Pay(WRISTBAND, 50))
     [refusal] = redeem(bar, FIVE)
     assert notices([refusal]) == [voucher.GOODS_ONLY] and "EUR 4.00 still to pay" in format_line(refusal, EUR)
-    assert "voucher number" not in steady_panel(bar.machine, EUR, ()).choices
+    assert "voucher number" not in steady_panel(bar.machine, EUR, Abilities()).choices
     ring(bar, BEER, CUP, TIP)
     assert notices(redeem(bar, TEN)) == [voucher.WORTH_MORE_THAN_GOODS]
-    assert "lose EUR 5.00" in steady_panel(bar.machine, EUR, ()).staff
+    assert "lose EUR 5.00" in steady_panel(bar.machine, EUR, Abilities()).staff
     [rest] = bar.happens(Pay(VOUCHER))
     assert "EUR 3.00 still to pay" in format_line(rest, EUR) and "goods only" in format_line(rest, EUR)
     assert notices(redeem(bar, FIVE)) == [voucher.GOODS_ONLY], "the goods are paid already"

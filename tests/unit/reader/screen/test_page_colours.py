@@ -15,6 +15,7 @@ from mesh.core.kinds import Operation
 from reader.display.panel_parts import Light, Panel, ScreenState
 from reader.display.panels import transient_panel
 from reader.orders.intent import Basket, Intent
+from reader.payments.abilities import Abilities
 from reader.screen.live import LiveScreen
 from reader.screen.terminal_view import draw
 from reader.tap.events import Amber, CommitEntry, Green, Red, Screen
@@ -148,7 +149,7 @@ def test_each_title_has_one_colour():
 def _steady_panels() -> Iterator[Panel]:
     world = World()
     bar, other, chip = world.counter("bar A"), world.counter("bar B"), world.chip(2000)
-    live = LiveScreen(lambda: bar.machine, lambda: EUR, lambda: (), lambda: 0)
+    live = LiveScreen(lambda: bar.machine, lambda: EUR, Abilities, lambda: 0)
     bar.sale(650)
     bar.hold(chip, killed_before=CommitEntry)
     bar.restart()

@@ -17,6 +17,7 @@ from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
 from reader.messages import type_or_touch
+from reader.payments.abilities import Abilities
 from reader.screen.page_protocol import RegisterInfo
 from reader.tap.phases import Idle
 from reader.tap.state import TapState
@@ -162,7 +163,7 @@ def test_courier_deadline_is_shown_during_a_sale(browser):
 def test_catch_up_progress_fits_into_the_status_line(browser, many, has_network):
     about = RegisterInfo("Forest bar", 22 * 60 + 47, has_network, 0 if has_network else 41250, "", False, SELLS, ())
     about = replace(about, list="01" * 8, is_test=True, catch_up_percent=42)
-    idle = steady_panel(TapState(Idle(), ()), EUR, SELLS, backlog=Backlog(58_000, 100_000, is_stalled=True))
+    idle = steady_panel(TapState(Idle(), ()), EUR, Abilities(), backlog=Backlog(58_000, 100_000, is_stalled=True))
     found = []
     with still_page(browser, products(many) if many else (), about) as still:
         for width, height in (*SIZES, (390, 844)):

@@ -11,15 +11,18 @@ import pytest
 import trio
 from wsproto.events import BytesMessage
 
+from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_COMMAND_BYTES_MAX, SCREEN_UNAUTHENTICATED_MAX, SCREEN_VIEWERS_MAX
-from reader.display.panel_parts import Choice
+from reader.payments.abilities import Abilities
 from reader.screen import page_server
 from reader.screen.live import LiveScreen
 from reader.screen.page_protocol import PageProtocolError, StatePainted, TransitTimer, parse_page_message
 from reader.screen.touch_queue import TouchQueue
 from tests.browser import Socket, ask
 from tests.counter import EUR, Counter, World
+
+BAR = Abilities(frozenset({Role.READER}))
 
 
 @dataclass
@@ -60,9 +63,7 @@ class Bar:
 @pytest.fixture
 async def bar(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Bar]:
     counter = World().counter("Bar A")
-    live = LiveScreen(
-        lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
-    )
+    live = LiveScreen(lambda: counter.machine, lambda: EUR, lambda: BAR, lambda: round(trio.current_time() * 1e6))
     bar = Bar(counter, live, await page_server.open_loopback_endpoint(tmp_path, 0))
     touches = TouchQueue(live)
     nursery.start_soon(touches.run, bar.touched)

@@ -10,7 +10,7 @@ import trio
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
 from mesh.shell.net.network import Endpoint
-from reader.display.panel_parts import Choice
+from reader.payments.abilities import Abilities
 from reader.screen import tablets
 from reader.screen.live import LiveScreen
 from reader.screen.page_server import PageServer, open_loopback_endpoint
@@ -40,9 +40,7 @@ def invited(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.mark.full
 async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, require_program, nursery):
     counter, ordered = World().counter("Bar A"), list[str]()
-    live = LiveScreen(
-        lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
-    )
+    live = LiveScreen(lambda: counter.machine, lambda: EUR, Abilities, lambda: round(trio.current_time() * 1e6))
     remote, local = await open_tablets(tmp_path, HERE, "Bar A"), await open_loopback_endpoint(tmp_path, 0)
 
     async def touched(command, origin):

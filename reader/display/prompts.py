@@ -1,0 +1,105 @@
+"""Instructions for settling an order, limited to what the register can do (:mod:`reader.payments.abilities`).
+
+* A wristband is asked for only if the tap could succeed here. A register with an antenna says why it cannot.
+* Cash with a closed drawer is named only if it is the only or the required way, or if money goes to the guest. The
+  instruction then includes opening the drawer.
+* Vouchers are never suggested, because a register cannot know whether the venue has issued any.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.core.kinds import Operation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.messages import _, capitalise, join_with_word, sentences, with_console_text, with_full_stop
+from reader.messages import type_or_touch
+from reader.orders.intent import Basket
+from reader.orders.operations import PAYS_GUEST
+from reader.payments.abilities import Abilities
+from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payments
+
+OPEN_DRAWER: Final = with_console_text(
+    _("The drawer is not open yet."), "The drawer is not open: first count it and type the amount, like 'float 100'."
+)
+NOT_ONTO_WRISTBAND: Final = _("This cannot go onto a wristband here: give it back in cash.")
+_CASH: Final = HANDLERS[PaymentMethod.CASH].command
+
+
+def armed_prompt(order: str, operation: Operation, abilities: Abilities) -> str:
+    """Return the instruction for an order that no wristband can settle here. `order` names it."""
+    if operation not in PAYS_GUEST:
+        text = _("{order}: take the payment, and {choose}, or cancel.")
+    elif abilities.has_antenna:
+        text = _(
+            "{order}: it cannot go onto a wristband here. Give it to the guest, and {choose}; or cancel, and send the "
+            "guest to the till."
+        )
+    else:
+        text = _("{order}: give it to the guest, and {choose}, or cancel.")
+    choose, drawer = _other_ways(operation, abilities)
+    return sentences(text.format(order=order, choose=choose), cannot_charge(operation, abilities), drawer)
+
+
+def rest_prompt(operation: Operation, abilities: Abilities) -> str:
+    """Return the instruction for an amount whose method staff may choose, such as the rest of a split payment."""
+    choose, drawer = _other_ways(operation, abilities)
+    if abilities.can_tap(operation):
+        if drawer and operation not in PAYS_GUEST:
+            return _("Hold a wristband to the reader.")
+        text = _("Hold a wristband to the reader, or {choose}.")
+    elif operation not in PAYS_GUEST:
+        text = _("Take the payment, and {choose}.")
+    elif abilities.has_antenna:
+        text = _("It cannot go onto a wristband here. Give it to the guest, and {choose}.")
+    else:
+        text = _("Give it to the guest, and {choose}.")
+    return sentences(text.format(choose=choose), drawer)
+
+
+def method_prompt(instruction: str, method: PaymentMethod, amount: str, abilities: Abilities) -> str:
+    """Return the `instruction` for a refund that is due to `method`, or the reason why that cannot be done now."""
+    handler = HANDLERS[method]
+    obstacle = abilities.tap_obstacle(Operation.VOID) if handler.uses_antenna else handler.obstacle(abilities)
+    if not obstacle:
+        return instruction
+    if handler.opens_drawer:
+        return sentences(instruction, OPEN_DRAWER)
+    text = _("{payment} cannot go back now.").format(payment=handler.amount_text.format(amount=amount))
+    return sentences(text, capitalise(with_full_stop(obstacle)))
+
+
+def uncovered_rest(basket: Basket, currency: Currency, abilities: Abilities) -> str:
+    """Warn before the first tap of a refund if it exceeds what was paid, and the rest cannot go onto a wristband."""
+    order = basket.order
+    if order is None or basket.operation is not Operation.VOID or abilities.can_tap(Operation.REFUND):
+        return ""
+    rest_minor = sum(due.amount_minor for due in order.refunds_due) - order.remaining_minor
+    if rest_minor <= 0 or not abilities.has_antenna:
+        return ""
+    text = _("The other {amount} cannot go onto a wristband here: give it back in cash afterwards.")
+    return text.format(amount=currency.format(rest_minor))
+
+
+def cannot_charge(operation: Operation, abilities: Abilities) -> str:
+    """Explain why a register that has an antenna does not ask for a wristband to pay. Empty if it does."""
+    if operation is not Operation.SALE or not abilities.has_antenna or abilities.can_tap(operation):
+        return ""
+    return _("No wristband can pay here: {reason}.").format(reason=abilities.tap_obstacle(operation))
+
+
+def drawer_hint(operation: Operation | None, abilities: Abilities) -> str:
+    """Complete "take another payment" for a sale, if cash from a closed drawer is the only other way."""
+    return OPEN_DRAWER if operation is Operation.SALE and not offered_payments(abilities) else ""
+
+
+def _other_ways(operation: Operation, abilities: Abilities) -> tuple[str, str]:
+    """Return how to choose a method other than a wristband, and the sentence about the drawer if one is needed."""
+    commands = offered_payments(abilities)
+    needs_float = _CASH not in commands and (not commands or operation in PAYS_GUEST)
+    if needs_float:
+        commands = (_CASH, *commands)
+    typed = "type " + " or ".join(f"'{command}'" for command in commands)
+    buttons = join_with_word(_("or"), (HANDLERS_BY_COMMAND[command].label for command in commands))
+    return type_or_touch(typed, buttons), OPEN_DRAWER if needs_float else ""

@@ -1,0 +1,34 @@
+"""The rows of `help`, limited to the commands that this register accepts."""
+
+from __future__ import annotations
+
+from mesh.core.kinds import Operation
+from reader.display.panel_parts import Choice, command_examples, order_choices
+from reader.payments.abilities import Abilities
+from reader.payments.table import HANDLERS_BY_COMMAND
+
+
+def checkout_help(abilities: Abilities) -> list[str]:
+    """Return the rows for common commands, occasional till commands, and the program's own."""
+    usual, rare = command_examples(order_choices(abilities))
+    return _rows([*usual, "cancel", "void"], rare, ["status", "close", "quit"])
+
+
+def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, has_printer: bool) -> list[str]:
+    """Return the rows for orders and payments, the drawer, and receipts. Cash is listed because `float` is."""
+    orders = ["order 2 beer, 1 cup back", "same"] if has_prices and Choice.SALE in order_choices(abilities) else []
+    payments = [
+        handler.example or handler.command
+        for handler in HANDLERS_BY_COMMAND.values()
+        if handler.opens_drawer or handler.can_settle(Operation.SALE, abilities)
+    ]
+    drawer = ["float 100.00", "put in 20", "take out 50 safe", "report", "count 82.50"]
+    return _rows(
+        [*orders, *payments],
+        ["sign in 4711", *drawer] if has_staff else drawer,
+        ["receipt", "back 412 fries", *(["print 412", "print report", "print z", "print z 3"] if has_printer else [])],
+    )
+
+
+def _rows(*rows: list[str]) -> list[str]:
+    return [", ".join(row) for row in rows if row]
