@@ -156,6 +156,8 @@ class _ReaderApp:
         self._input = StaffInput(
             device, register, self._console, self._live, commands, self._abilities, fiscal, self._closer.close
         )
+        for printer in printers:
+            printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
 
     def _abilities(self) -> Abilities:
         return self._equipment.abilities(self._identity.roles, self._venue.terms())
@@ -168,8 +170,6 @@ class _ReaderApp:
             has_staff=views.staff.current() is not None,
             has_printer=self._equipment.printing is not None,
         )
-        for printer in printers:
-            printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
 
     def _obstacle(self) -> str | None:
         """Return why the register takes no new order, or None."""
