@@ -6,7 +6,6 @@
 
 from __future__ import annotations
 
-import base64
 import fcntl
 import json
 import os
@@ -18,17 +17,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
-PATIENCE_S: Final = 60
-"""Timeout that only detects hangs."""
+from tests.tab import PATIENCE_S, BrowserError, Tab
+
 QUIET: Final = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--remote-debugging-pipe"),
 )
 _FIRST_FREE: Final = 10
-
-
-class BrowserError(AssertionError):
-    """The browser refused a command, or a script failed in the page."""
 
 
 class Chromium:
@@ -92,7 +87,7 @@ class Chromium:
         session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         page = Page(self, session)
         page.size(width, height)
-        page.call("Page.navigate", url=address)
+        page.navigate(address)
         return page
 
     def _read_all(self) -> None:
@@ -104,7 +99,7 @@ class Chromium:
         self._messages.put(None)
 
 
-class Page:
+class Page(Tab):
     """One tab."""
 
     def __init__(self, browser: Chromium, session: str) -> None:
@@ -113,54 +108,28 @@ class Page:
     def call(self, method: str, **parameters: object) -> dict[str, Any]:
         return self._browser.call(method, self._session, **parameters)
 
-    def resize(self, width: int, height: int) -> None:
-        """Set the viewport in CSS pixels and wait for the new layout."""
-        self.size(width, height)
-        self.until(f"innerWidth === {width} && innerHeight === {height}")
+    def navigate(self, address: str) -> None:
+        self.call("Page.navigate", url=address)
 
     def size(self, width: int, height: int) -> None:
-        """Set the viewport without waiting."""
         self.call(
             "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600
         )
 
     def run(self, script: str) -> Any:
-        """Evaluate a JavaScript expression, awaiting it if it is a promise."""
         response = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         if "exceptionDetails" in response:
             raise BrowserError(f"{script}: {response['exceptionDetails']}")
         return response["result"].get("value")
-
-    def until(self, condition: str) -> None:
-        """Wait until a JavaScript expression is true, retrying across page loads."""
-        predicate = f"(() => {{ try {{ return {condition} }} catch {{ return false }} }})"
-        poll = f"new Promise(done => {{ const look = () => {predicate}() ? done() : setTimeout(look, 5); look(); }})"
-        while True:
-            try:
-                self.run(poll)
-            except BrowserError as error:
-                if "navigated" not in str(error) and "context" not in str(error):
-                    raise
-            else:
-                return
-
-    def touch(self, selector: str) -> None:
-        """Touch the middle of the first element that a CSS selector names."""
-        box = self.run(
-            f"(() => {{ const b = document.querySelector({selector!r}).getBoundingClientRect(); "
-            "return [b.x + b.width / 2, b.y + b.height / 2] })()"
-        )
-        self.touch_at(*box)
 
     def touch_at(self, x: float, y: float) -> None:
         point = {"x": x, "y": y}
         for kind, points in (("touchStart", [point]), ("touchEnd", [])):
             self.call("Input.dispatchTouchEvent", type=kind, touchPoints=points)
 
-    def picture(self, path: Path) -> None:
-        """Save a PNG screenshot."""
+    def screenshot(self) -> str:
         self.call("Page.bringToFront")  # Background tabs are not painted.
-        path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot", format="png")["data"]))
+        return self.call("Page.captureScreenshot", format="png")["data"]
 
 
 def _pipe() -> tuple[int, int]:

@@ -243,3 +243,14 @@ def free_udp_port() -> int:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port
+
+
+def free_tcp_ports(count):
+    """Return distinct unused ports from this pytest worker's share, like `free_udp_port`."""
+    ports = set()
+    while len(ports) < count:
+        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
+        with socket.socket() as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            ports.add(port)
+    return list(ports)

@@ -1,10 +1,8 @@
-"""Firefox and WebKit for tests, with one tab each and the same `run`, `until` and `picture` as `tests.chromium.Page`.
+"""Firefox and WebKit for tests, with one tab each.
 
-Firefox speaks WebDriver BiDi itself. WebKitGTK needs its WebDriver server and a display. Both run in a network
-namespace, so that their ports are fixed and their own background requests go nowhere.
+Firefox speaks WebDriver BiDi itself. WebKitGTK needs its WebDriver server and a display.
 """
 
-import base64
 import http.client
 import json
 import os
@@ -17,22 +15,31 @@ from contextlib import ExitStack, closing
 
 from wsproto import ConnectionType, WSConnection, events
 
-from tests.chromium import PATIENCE_S, BrowserError
+from tests.programs import free_tcp_ports
+from tests.tab import PATIENCE_S, BrowserError, Tab
 
-PORT = 4444
 POLL_S = 0.05
+CAPABILITIES = {"alwaysMatch": {"acceptInsecureCerts": True}}
 _PASS_SOCKET = "import socket as s; tcp = s.socket(); s.send_fds(s.socket(fileno=0), [b'.'], [tcp.fileno()])"
+FIREFOX_PREFERENCES = {"network.dns.disabled": True}  # Its own background requests go nowhere.
 
 
-class Browser(ExitStack):
+def _tap(x, y):
+    """Return the WebDriver actions of one tap. WebKitGTK performs them with a mouse pointer."""
+    steps = [{"type": "pointerMove", "x": round(x), "y": round(y), "duration": 0}]
+    steps += [{"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0}]
+    return [{"type": "pointer", "id": "finger", "parameters": {"pointerType": "touch"}, "actions": steps}]
+
+
+class Browser(ExitStack, Tab):
     """A browser whose processes are killed at the end of the `with` block. `inside` is put before each command."""
 
-    def __init__(self, inside):
+    def __init__(self, inside=()):
         super().__init__()
         self._inside = inside
+        (self._port,) = free_tcp_ports(1)
 
     def run(self, script):
-        """Evaluate a JavaScript expression, awaiting it if it is a promise."""
         call = f"(async () => ({script}))()"
         result = json.loads(
             self._await(f"{call}.then(value => ({{ value }}), e => ({{ error: `${{e}}` }})).then(JSON.stringify)")
@@ -40,17 +47,6 @@ class Browser(ExitStack):
         if "error" in result:
             raise BrowserError(f"{script}: {result['error']}")
         return result.get("value")
-
-    def until(self, condition):
-        """Wait until a JavaScript expression is true."""
-        deadline = time.monotonic() + PATIENCE_S
-        while not self.run(f"(() => {{ try {{ return Boolean({condition}) }} catch {{ return false }} }})()"):
-            assert time.monotonic() < deadline, f"{condition}: the page says {self.run('document.body.innerText')!r}"
-            time.sleep(POLL_S)
-
-    def picture(self, path):
-        """Save a PNG screenshot."""
-        path.write_bytes(base64.b64decode(self._screenshot()))
 
     def _start(self, *command, environment=(), **options):
         options = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, "start_new_session": True, **options}
@@ -60,13 +56,13 @@ class Browser(ExitStack):
         return process
 
     def _connect(self):
-        """Connect to the driver's port, with a socket that was created inside the namespace."""
+        """Connect to the driver's port, with a socket that was created in the browser's network namespace."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
             subprocess.run([*self._inside, sys.executable, "-c", _PASS_SOCKET], stdin=theirs, check=True)
             connection = self.enter_context(socket.socket(fileno=socket.recv_fds(ours, 1, 1)[1][0]))
         deadline = time.monotonic() + PATIENCE_S
-        while connection.connect_ex(("127.0.0.1", PORT)):
+        while connection.connect_ex(("127.0.0.1", self._port)):
             assert time.monotonic() < deadline, "the browser did not start"
             time.sleep(POLL_S)
         connection.settimeout(PATIENCE_S)
@@ -74,21 +70,29 @@ class Browser(ExitStack):
 
 
 class Firefox(Browser):
-    def open(self, program, profile, address, size, preferences=()):
+    def open(self, find_program, profile, preferences=()):
+        preferences = FIREFOX_PREFERENCES | dict(preferences)
         profile.mkdir(exist_ok=True)
-        lines = [f"user_pref({json.dumps(name)}, {json.dumps(value)});\n" for name, value in dict(preferences).items()]
+        lines = [f"user_pref({json.dumps(name)}, {json.dumps(value)});\n" for name, value in preferences.items()]
         (profile / "user.js").write_text("".join(lines))
-        options = ("--headless", "--no-remote", "--profile", profile, "--remote-debugging-port", str(PORT))
-        self._start(program, *options, environment={"HOME": str(profile)})
+        options = ("--headless", "--no-remote", "--profile", profile, "--remote-debugging-port", str(self._port))
+        self._start(find_program("firefox-esr"), *options, environment={"HOME": str(profile)})
         self._socket, self._protocol = self._connect(), WSConnection(ConnectionType.CLIENT)
-        self._socket.sendall(self._protocol.send(events.Request(f"127.0.0.1:{PORT}", "/session")))
+        self._socket.sendall(self._protocol.send(events.Request(f"127.0.0.1:{self._port}", "/session")))
         self._events = self._receive_events()
         assert isinstance(next(self._events), events.AcceptConnection)
-        self._call("session.new", capabilities={})
+        self._call("session.new", capabilities=CAPABILITIES)
         self._tab = self._call("browsingContext.create", type="tab")["context"]
-        self._call("browsingContext.setViewport", context=self._tab, viewport={"width": size[0], "height": size[1]})
-        self._call("browsingContext.navigate", context=self._tab, url=address, wait="complete")
         return self
+
+    def navigate(self, address):
+        self._call("browsingContext.navigate", context=self._tab, url=address, wait="complete")
+
+    def size(self, width, height):
+        self._call("browsingContext.setViewport", context=self._tab, viewport={"width": width, "height": height})
+
+    def touch_at(self, x, y):
+        self._call("input.performActions", context=self._tab, actions=_tap(x, y))
 
     def _await(self, promise):
         response = self._call("script.evaluate", expression=promise, target={"context": self._tab}, awaitPromise=True)
@@ -96,7 +100,7 @@ class Firefox(Browser):
             raise BrowserError(f"{promise}: {response}")
         return response["result"]["value"]
 
-    def _screenshot(self):
+    def screenshot(self):
         return self._call("browsingContext.captureScreenshot", context=self._tab)["data"]
 
     def _call(self, method, **parameters):
@@ -120,23 +124,36 @@ class Firefox(Browser):
 
 
 class WebKit(Browser):
-    def open(self, driver, xvfb, profile, address, size):
-        display = self._start(xvfb, "-displayfd", "1", "-nolisten", "unix", "-nolock", stdout=subprocess.PIPE)
+    def open(self, find_program, profile):
+        style = profile / "gtk-3.0" / "gtk.css"
+        style.parent.mkdir(parents=True, exist_ok=True)
+        style.write_text("* { min-width: 0; padding: 0; margin: 0 }")  # The toolbar would be wider than a phone.
+        options = ("-displayfd", "1", "-screen", "0", "1600x1200x24", "-nolisten", "unix", "-nolock")
+        display = self._start(find_program("Xvfb"), *options, stdout=subprocess.PIPE)
         environment = {"DISPLAY": f":{int(display.stdout.readline())}", "GDK_BACKEND": "x11", "HOME": str(profile)}
         environment |= {"LIBGL_ALWAYS_SOFTWARE": "1", "NO_AT_BRIDGE": "1", "WEBKIT_DISABLE_COMPOSITING_MODE": "1"}
-        self._start(driver, f"--port={PORT}", environment=environment)
-        self._http = self.enter_context(closing(http.client.HTTPConnection("127.0.0.1", PORT)))
+        environment |= {"XDG_CONFIG_HOME": str(profile)}
+        self._start(find_program("WebKitWebDriver"), f"--port={self._port}", environment=environment)
+        self._http = self.enter_context(closing(http.client.HTTPConnection("127.0.0.1", self._port)))
         self._http.sock, self._http.auto_open = self._connect(), False
         self._session = ""
-        self._session = "/" + self._call("POST", "", capabilities={})["sessionId"]
-        self._call("POST", "/window/rect", width=size[0], height=size[1])
-        self._call("POST", "/url", url=address)
+        self._session = "/" + self._call("POST", "", capabilities=CAPABILITIES)["sessionId"]
+        self._toolbar = self._call("GET", "/window/rect")["height"] - self.run("innerHeight")
         return self
+
+    def navigate(self, address):
+        self._call("POST", "/url", url=address)
+
+    def size(self, width, height):
+        self._call("POST", "/window/rect", width=width, height=height + self._toolbar)
+
+    def touch_at(self, x, y):
+        self._call("POST", "/actions", actions=_tap(x, y))
 
     def _await(self, promise):
         return self._call("POST", "/execute/async", script=f"{promise}.then(arguments[0])", args=[])
 
-    def _screenshot(self):
+    def screenshot(self):
         return self._call("GET", "/screenshot")
 
     def _call(self, method, path, **parameters):

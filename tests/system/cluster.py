@@ -7,7 +7,6 @@ environment variables and PostgreSQL's `local.conf`.
 import os
 import secrets
 import shutil
-import socket
 import subprocess
 import tempfile
 import time
@@ -16,7 +15,7 @@ from pathlib import Path
 
 import psycopg
 
-from tests.programs import PATIENCE_S, PORT_SHARES, PORTS, TREE, WORKER
+from tests.programs import PATIENCE_S, TREE, free_tcp_ports
 from tests.system.daemons import Daemon, unprivileged
 from tests.system.postgres import PROGRAMS
 
@@ -32,17 +31,6 @@ def poll(condition):
         assert time.monotonic() < deadline, "the condition did not come to hold"
         time.sleep(_POLL_S)
     return result
-
-
-def free_tcp_ports(count):
-    """Return distinct unused ports from this pytest worker's share, like `free_udp_port`."""
-    ports = set()
-    while len(ports) < count:
-        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
-        with socket.socket() as probe, suppress(OSError):
-            probe.bind((HOST, port))
-            ports.add(port)
-    return list(ports)
 
 
 def read_environment_file(path):

@@ -6,7 +6,8 @@ import socket
 from contextlib import contextmanager
 
 from gateway.cli import gateway
-from tests.system.cluster import DEPLOY, HOST, free_tcp_ports, poll
+from tests.programs import free_tcp_ports
+from tests.system.cluster import DEPLOY, HOST, poll
 from tests.system.daemons import Daemon
 
 CONFIGURATION = DEPLOY / "haproxy" / "haproxy.cfg"

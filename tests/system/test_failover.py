@@ -15,10 +15,10 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.programs import run_ok
+from tests.programs import free_tcp_ports, run_ok
 from tests.system import load_balancer
 from tests.system.busy_venue import BusyVenue
-from tests.system.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, free_tcp_ports, poll
+from tests.system.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, poll
 from tests.system.commands import SETTLEMENT
 from tests.system.daemons import Daemon
 from tests.system.deployment import enrol, ledger_report, peer_option, start_settlement

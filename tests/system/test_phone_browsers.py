@@ -30,13 +30,15 @@ CHOOSE_FILE = """(() => {
 def open_page(phone, require_program):
     def start(engine, preferences=()):
         inside = phone.host.namespace.inside
+        if engine == "chromium":
+            return phone.open()
         if engine == "firefox":
-            browser = phone.stack.enter_context(Firefox(inside))
-            return browser.open(require_program("firefox-esr"), phone.profile, PAGE, PHONE, preferences)
-        if engine == "webkit":
-            browser = phone.stack.enter_context(WebKit(inside))
-            return browser.open(require_program("WebKitWebDriver"), require_program("Xvfb"), phone.profile, PAGE, PHONE)
-        return phone.open()
+            page = phone.stack.enter_context(Firefox(inside)).open(require_program, phone.profile, preferences)
+        else:
+            page = phone.stack.enter_context(WebKit(inside)).open(require_program, phone.profile)
+        page.size(*PHONE)
+        page.navigate(PAGE)
+        return page
 
     return start
 
