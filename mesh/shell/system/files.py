@@ -104,8 +104,13 @@ def require_absent(path: Path) -> None:
 def require_creatable(path: Path) -> None:
     """Raise `LocalError` if `path` exists, or its directory is missing or not writable."""
     require_absent(path)
-    if not (path.parent.is_dir() and os.access(path.parent, os.W_OK | os.X_OK)):
-        raise LocalError(f"cannot create {path}: {path.parent} is not a writable directory. Nothing was changed")
+    if not path.parent.is_dir():
+        cause = errno.ENOTDIR if path.parent.exists() else errno.ENOENT
+    elif not os.access(path.parent, os.W_OK | os.X_OK):
+        cause = errno.EROFS if os.statvfs(path.parent).f_flag & os.ST_RDONLY else errno.EACCES
+    else:
+        return
+    raise LocalError(f"cannot create {path}: {os.strerror(cause)}. Nothing was changed")
 
 
 def rename_into_place(partial: Path, directory: Path) -> None:

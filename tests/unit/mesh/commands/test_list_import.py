@@ -105,10 +105,10 @@ def test_a_dry_run_fails_like_the_real_run(option):
         "catalogue publish bars.csv --venue event": "Leave the column 'bars' empty",
         "stall open other --name Marie --prices bars.csv": "Of these, bars take",
         "stall prices long.csv stall": "Beer has a bar whose name exceeds 64 characters",
-        "stall open missing/other --name Marie": "missing is not a writable directory",
+        "stall open missing/other --name Marie": "cannot create missing/other: No such file",
         "stock deliver removal.csv --venue event": "only 0 were delivered",
         "staff publish names.csv --venue event": "Shorten the names",
-        "venue enrol --from devices.csv --venue event --page missing/codes.html": "not a writable directory",
+        "venue enrol --from devices.csv --venue event --page missing/codes.html": "cannot create missing/codes.html",
     }.items():
         assert cause in tapmesh(f"{command} {option}", status=2)
     tapmesh("venue edit --venue event --fiscal fr")
