@@ -17,8 +17,9 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.web.pages import SHARED_FILES
-from reader.display.panel_parts import Choice, Light, Panel, ScreenState
+from reader.display.panel_parts import CheckoutStatus, Choice, Light, Panel, ScreenState
 from reader.display.translation import ENGLISH, Translator
+from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import (
     CATALOGUE_PATH,
     FILES,
@@ -26,6 +27,7 @@ from reader.screen.page_protocol import (
     RegisterInfo,
     encode_about,
     encode_catalogue,
+    encode_outcomes,
     encode_prices,
     encode_receipts,
     encode_state,
@@ -40,7 +42,11 @@ READER: Final = """
     static OPEN = 1;
     readyState = 1;
     constructor() { globalThis.reader = this; }
-    send(text) { if (text.startsWith("do ")) said.push(text.replace(/^do [0-9]+ /, "")); }
+    send(text) {
+      const [, id, command] = text.match(/^(?:do [0-9]+|new [0-9]+ ([0-9a-f]+)\\S*) (.*)/) ?? [];
+      if (command) said.push(command);
+      globalThis.orderId = id ?? globalThis.orderId;
+    }
     close() {}
   };
   const over = fetch;
@@ -81,11 +87,20 @@ class StillPage:
         self.page, self._texts = page, texts
         self._number = 0
 
-    def says(self, panel: Panel, seconds: float | None = None) -> None:
+    def says(self, panel: Panel, seconds: float | None = None, change_minor: int | None = None) -> None:
         """The reader shows this."""
         self._number += 1
-        text = encode_state(ScreenState(self._number, panel, None, "", EUR, seconds), self._texts.translate)
-        self.page.run(f"reader.onmessage({{data: {json.dumps(text)}}})")
+        due = EUR.parse(panel.amount) if "cash" in panel.choices else None
+        checkout = CheckoutStatus(cash_due_minor=due, change_minor=change_minor)
+        state = ScreenState(self._number, panel, None, "", EUR, seconds, checkout=checkout)
+        self.receive(encode_state(state, self._texts.translate))
+
+    def answers(self, outcome: Outcome) -> None:
+        """The reader reports this outcome for the latest order."""
+        self.receive(encode_outcomes({bytes.fromhex(self.page.run("orderId")): outcome}))
+
+    def receive(self, message: str) -> None:
+        self.page.run(f"reader.onmessage({{data: {json.dumps(message)}}})")
 
     @property
     def said(self) -> list[str]:

@@ -59,7 +59,7 @@ class Register:
     def __init__(
         self, device: Device, drawer: Drawer, currency: Callable[[], Currency], print_queue: PrintQueue | None
     ) -> None:
-        self._device, self.drawer, self._currency, self._print_queue = device, drawer, currency, print_queue
+        self._device, self.drawer, self.currency, self._print_queue = device, drawer, currency, print_queue
         self._issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
         self.sightings = Sightings(device)
@@ -171,10 +171,10 @@ class Register:
             raise RegisterError(
                 _("type the amount too, like {example}. Nothing was changed").format(example=repr(example))
             )
-        return self._currency().parse(typed, maximum_minor=TOTAL_MINOR_MAX)
+        return self.currency().parse(typed, maximum_minor=TOTAL_MINOR_MAX)
 
     def _money(self, minor: int) -> str:
-        return self._currency().format(minor)
+        return self.currency().format(minor)
 
     async def _print_report(self, command: re.Match[str], screen: str) -> RegisterReply:
         if not command["z"]:
@@ -215,7 +215,7 @@ class Register:
         sale, runtime = (await self._issuer.find_sale(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
-        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms(), self._currency())
+        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms(), self.currency())
         return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))
 
 

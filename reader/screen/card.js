@@ -30,9 +30,9 @@ const keepTogether = (text) => text
   .replace(/(\p{L}) (?=\d+[.,]\d+\b)/gu, "$1\u00a0");
 
 // Draw the card. `lines` is the order being entered, `table` a mini statement, `part` the [paid, total] of a split
-// payment, and `actions` the buttons as [label, action, isHighlighted].
+// payment, `notes` are reminders for staff, and `actions` is from actions.js.
 export function showCard(face) {
-  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = [], lines, table = [], qr = "", part, number = "" } = face;
+  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, notes = [], lines, table = [], qr = "", part, number = "" } = face;
   const faces = query(".faces");
   faces.dataset.light = light;
   faces.classList.toggle("verdict", light !== "plain");
@@ -41,6 +41,7 @@ export function showCard(face) {
   faces.classList.toggle("tells", table.length > 0);
   faces.classList.toggle("scans", !!qr);
   faces.classList.toggle("parts", !!part);
+  faces.classList.toggle("crowded", !!(actions.tenders?.length || actions.caption || actions.addition));
   faces.style.setProperty("--word", em(word));
   faces.style.setProperty("--sum", Math.max(em("0.00"), em(sum)));
   for (const use of queryAll(".card use")) if (light !== "plain") use.setAttribute("href", `#${light}`);
@@ -65,24 +66,57 @@ export function showCard(face) {
   if (table.length) query(".card table").replaceChildren(...tableRows(table));
   query(".qr").hidden = !qr;
   if (qr) query(".qr").innerHTML = qr; // Trusted SVG from mesh/web/qr.py.
-  query(".card .actions").replaceChildren(...actions.map(([text, action, lit]) =>
-    createElement("button", { type: "button", textContent: text, className: lit ? "lit" : "", dataset: { act: action } })));
+  setText(query(".note"), notes.join(" · "));
+  showActions(actions);
+}
+
+function showActions({ buttons = [], tenders = [], caption = "", addition }) {
+  const button = ({ label, act, isLit }) => createElement("button", { type: "button", textContent: label, className: isLit ? "lit" : "", act });
+  query(".card .actions").replaceChildren(
+    ...(caption ? [createElement("p", { className: "unpaid", textContent: caption })] : []),
+    ...(addition ? [Object.assign(button(addition), { className: "wide" })] : []),
+    ...(tenders.length ? [createElement("div", { className: "tenders", role: "group", ariaLabel: TEXTS.ask.cash }, ...tenders.map(button))] : []),
+    ...buttons.map(button),
+  );
+}
+
+let shownUnit;
+export function setUnit(unit) {
+  if (unit === shownUnit) return;
+  shownUnit = unit;
+  query(".card").style.setProperty("--unit", JSON.stringify(unit));
+  for (const element of queryAll(".word small")) element.textContent = unit;
+}
+
+// Warm up styles, fonts and code by laying out each kind of card, so that the first tap is as fast as later ones.
+// Nothing is painted until the calling script ends.
+export function warmUp() {
+  for (const light of ["green", "red", "amber", "plain"]) {
+    for (const length of [1, 8]) {
+      showCard({ light, word: "READY", sum: "0123456789.", guest: "Hold your wristband to the reader.", staff: "Nothing was charged. ".repeat(length) });
+      query(".card").getBoundingClientRect();
+      query(".staff .say").getBoundingClientRect();
+    }
+  }
+  showCard({});
 }
 
 // Scroll the most recently changed line into view.
 let shownLines = [];
 function showOrder(lines) {
-  const content = lines.map(([quantity, name]) => `${quantity} ${name}`), changed = content.findIndex((text) => !shownLines.includes(text));
-  const rows = lines.map(row);
-  query(".order").replaceChildren(...rows);
-  if (changed >= 0 && lines.length > 3) rows[changed].scrollIntoView({ block: "nearest" });
+  const content = lines.map(({ quantity, name, amount }) => `${quantity} ${name} ${amount}`);
+  const changed = content.findIndex((text) => !shownLines.includes(text)), rows = lines.map(row), list = query(".order");
+  const { scrollTop } = list;
+  list.replaceChildren(...rows);
+  list.scrollTop = scrollTop;
+  if (changed >= 0 && lines.length > 1) rows[changed].scrollIntoView({ block: "nearest" });
   shownLines = content;
 }
 
-function row([quantity, name, amount, less]) {
+function row({ quantity, name, amount, remove }) {
   const cells = [createElement("b", { textContent: quantity }), createElement("span", { textContent: name }), amount];
-  if (less) cells.push(createElement("button", { type: "button", textContent: "−", ariaLabel: TEXTS.oneLess, dataset: { less } }));
-  return createElement("li", { className: less ? "" : "by" }, ...cells);
+  if (remove) cells.push(createElement("button", { type: "button", textContent: "−", ariaLabel: TEXTS.oneLess, act: remove, isOrderLine: true }));
+  return createElement("li", { className: remove ? "" : "by" }, ...cells);
 }
 
 function tableRows(rows) {

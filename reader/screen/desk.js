@@ -4,7 +4,7 @@ import { Grid } from "./grid.js";
 import { TEXTS } from "./texts.js";
 
 const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // NUMBER_*: a wristband number.
-const VOUCHER_DIGITS = 20;
+const VOUCHER_DIGITS = 20, QUANTITY_DIGITS = 3;
 const KEYS = [..."123456789"];
 
 // Handle button presses on pointer down or, with `late`, on click, which lets the user slide off to cancel.
@@ -33,6 +33,12 @@ const KINDS = {
     press: (typed, key) => (key !== "." || !typed.includes(".") ? (typed + key).replace(/^0+(?=\d)/, "").slice(0, DIGITS_MAX) : typed),
     show: asAmount,
     value: asAmount,
+    isComplete: (typed) => typed !== "",
+  },
+  quantity: {
+    press: (typed, key) => (typed + key).replace(/\D|^0+/g, "").slice(0, QUANTITY_DIGITS),
+    show: (typed) => `${typed}×`,
+    value: (typed) => typed,
     isComplete: (typed) => typed !== "",
   },
   pin: {
@@ -70,6 +76,7 @@ export class Desk {
     query("[data-foot=further]").textContent = TEXTS.further;
     onButton(query(".keys"), (button) => this.grid.press(button));
     onButton(query(".keypad"), ({ dataset }) => this.press(dataset.key));
+    onButton(query(".presets"), ({ textContent }) => { this.typed = textContent; this.ok(); }, { late: true });
     onButton(query(".foot"), ({ dataset }) => this[dataset.foot](), { late: true });
   }
 
@@ -88,13 +95,15 @@ export class Desk {
     this.open({ name: "menu", title, items, look });
   }
 
-  // Prompt for a value of one of KINDS and pass it to `done`. With `optional` it may be empty.
-  ask(title, kind, ok, done, { optional = false } = {}) {
-    this.open({ name: "pad", title, kind: KINDS[kind], is: kind, label: ok, done, optional });
+  // Prompt for a value of one of KINDS and pass it to `done`. With `optional` it may be empty. `presets` are values
+  // that take one touch.
+  ask(title, kind, ok, done, { optional = false, presets = [] } = {}) {
+    this.open({ name: "pad", title, kind: KINDS[kind], is: kind, label: ok, done, optional, presets });
   }
 
-  sheet(text) {
-    this.open({ name: "sheet", title: "", text });
+  // Show a report. `offer` is an optional button, as { name, act }.
+  sheet(text, offer) {
+    this.open({ name: "sheet", title: "", text, offer });
   }
 
   code(title, svg) {
@@ -145,7 +154,7 @@ export class Desk {
 
   drawKeypad(kind) {
     const letters = kind === "wristband" ? [..."abcdef"] : [];
-    const point = ["pin", "wristband", "voucher"].includes(kind) ? "" : this.decimals ? "." : "00";
+    const point = kind && kind !== "amount" ? "" : this.decimals ? "." : "00";
     const keys = [...KEYS, ...letters, point, "0", "⌫"];
     query(".keypad").classList.toggle("letters", letters.length > 0);
     query(".keypad").replaceChildren(...keys.map((key) => createElement("button", {
@@ -170,23 +179,22 @@ export class Desk {
   }
 
   drawTyped() {
-    const { side, typed } = this;
-    if (side?.name !== "pad") {
-      query("[data-foot=ok]").hidden = true;
-      return;
-    }
+    const { side, typed } = this, isPad = side?.name === "pad", ok = query("[data-foot=ok]");
+    const presets = isPad && !typed ? side.presets : [];
+    query(".presets").replaceChildren(...presets.map((textContent) => createElement("button", { type: "button", textContent })));
+    ok.hidden = !isPad && !side?.offer;
+    ok.disabled = isPad && !(side.optional || side.kind.isComplete(typed));
+    ok.classList.toggle("lit", !ok.disabled);
+    ok.firstElementChild.textContent = side?.label ?? side?.offer?.name ?? "";
+    if (!isPad) return;
     const text = typed ? side.kind.show(typed, this.decimals) : "";
     query(".typed").textContent = text;
     query(".typed").style.setProperty("--letters", Math.max(4, em(text)));
-    const ok = query("[data-foot=ok]");
-    ok.hidden = false;
-    ok.disabled = !(side.optional || side.kind.isComplete(typed));
-    ok.classList.toggle("lit", !ok.disabled);
-    ok.firstElementChild.textContent = side.label;
   }
 
   ok() {
     const { side, typed } = this;
+    if (side?.offer) return side.offer.act();
     if (side?.name !== "pad" || !(side.optional || side.kind.isComplete(typed))) return;
     this.sides = [];
     this.showTop();

@@ -17,7 +17,7 @@ from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
-from reader.display.panel_parts import CheckoutStatus, Panel, ScreenState, Sound
+from reader.display.panel_parts import CheckoutStatus, Light, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
@@ -172,8 +172,9 @@ class LiveScreen:
             return ScreenState(number, steady, sound, self._last, currency, None, backlog, checkout)
         panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
         if steady.amount and not panel.amount and not panel.attendee:
-            # Keep the waiting order visible behind a message for staff.
-            panel = replace(panel, attendee=join(": ", (steady.title, steady.amount)))
+            # A message for staff must not hide what the guest has to pay.
+            title = steady.title if panel.light is Light.PLAIN else panel.title
+            panel = replace(panel, title=title, amount=steady.amount, attendee=steady.attendee)
         last = "" if transient.is_result else self._last
         return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout)
 

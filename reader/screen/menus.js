@@ -1,4 +1,6 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
+import { unpaidActions } from "./actions.js";
+import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
@@ -8,20 +10,23 @@ export function more(app) {
   const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
   const commandAction = (command) => () => { desk.close(); app.do(command); };
   const orderAction = (name, command) => () => submitOrder(app, name, command);
-  const amountOrderAction = (title, name, command) => () =>
-    desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`));
+  const amountOrderAction = (title, name, command, presets = []) => () =>
+    desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`), { presets });
 
   // While the previous guest pays, this menu is the only view of the order being entered.
-  const typed = () => app.lines().filter(([, , , id]) => id).map(([quantity, name, sum, id]) => ({
-    name: `${quantity} ${name}`, data: sum, act: () => { app.takeOff(id); desk.leave(); },
+  const typed = () => app.lines().filter(({ remove }) => remove).map(({ quantity, name, amount: data, remove }) => ({
+    name: `${quantity} ${name}`, data, act: () => { remove(); desk.leave(); },
   }));
+
+  const unpaid = () => app.orders.unpaid.map((saved) => entry(app.describe(saved), () => desk.menu(app.describe(saved), () =>
+    unpaidActions(app, saved).map(({ label, act }) => entry(label, () => { desk.close(); act(); })), { wide: true })));
 
   // Conditional entries come last, so that the others keep their positions.
   const items = () => [
-    ...(can("topup") ? [entry(TEXTS.topUp, amountOrderAction(TEXTS.ask.topup, TEXTS.topUp, "topup"))] : []),
+    ...(can("topup") ? [entry(TEXTS.topUp, amountOrderAction(TEXTS.ask.topup, TEXTS.topUp, "topup", likelyTopUps().map(roundMoney)))] : []),
     entry(menu.receipts, () => receipts(app)),
     ...(can("sale") && app.hasPrices ? [
-      entry(menu.amount, amountOrderAction(TEXTS.ask.amount, TEXTS.pay, "sale")),
+      entry(menu.amount, () => desk.ask(TEXTS.ask.amount, "amount", TEXTS.ok, (value) => app.addAmount(value))),
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
     entry(menu.drawer, () => desk.menu(menu.drawer, drawer)),
@@ -35,6 +40,7 @@ export function more(app) {
       entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.do(`voucher ${value}`))),
     ] : []),
     ...(app.state.choices.includes("void") ? [entry(menu.void, orderAction(menu.void, "void"))] : []),
+    ...(app.orders.unpaid.length ? [entry(menu.unpaid, () => desk.menu(menu.unpaid, unpaid, { wide: true }))] : []),
     ...(app.order.isEmpty ? [] : [
       entry(menu.removeOne, () => desk.menu(menu.removeOne, typed, { wide: true })),
       entry(TEXTS.tip, () => desk.ask(TEXTS.ask.tip, "amount", TEXTS.ok, (value) => app.addTip(value))),
@@ -44,15 +50,16 @@ export function more(app) {
   const less = () => ["staff", "gift", "artist", "spilled", ""].map((reason) => ({
     name: TEXTS.less[reason || "none"],
     lit: () => app.order.less === reason,
-    act: () => { app.order.less = reason; desk.close(); app.typed(); },
+    act: () => { desk.close(); app.setDiscount(reason); },
   }));
 
   const drawer = () => (app.about.takes.includes("cash") ? [
     entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in")),
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
-    entry(TEXTS.drawer.count, amount(TEXTS.ask.count, TEXTS.ok, "count")),
+    entry(TEXTS.drawer.count, () => count(app)),
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
+    ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction("print z"))] : []),
     entry(TEXTS.night.close, () => desk.menu(TEXTS.night.ask, () => [entry(TEXTS.night.confirm, commandAction("close"))], { wide: true })),
   ]);
 
@@ -78,6 +85,19 @@ function submitOrder(app, name, command) {
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
   app.do(command);
+}
+
+// Ask for the cash in the drawer, and confirm it before closing the day, which cannot be undone.
+function count(app) {
+  const { desk } = app, { confirm } = TEXTS.drawer;
+  desk.ask(TEXTS.ask.count, "amount", TEXTS.ok, async (counted) => {
+    const drawer = await fetchJson("/drawer"), difference = drawer ? toMinor(counted) - drawer.expected_minor : 0;
+    const verdict = !drawer ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
+    desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
+      { name: confirm.again, act: () => { desk.close(); count(app); } },
+      { name: confirm.close, act: () => { desk.close(); app.do(`count ${counted}`); } },
+    ], { wide: true });
+  });
 }
 
 export function signIn(app) {
@@ -106,19 +126,19 @@ async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
   const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || labels.amount}`;
   const commandAction = (command) => () => { desk.close(); app.do(command); };
-  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${app.money(sale.total_minor)}`, () => [
+  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${money(sale.total_minor)}`, () => [
     { name: labels.show, act: commandAction(`receipt ${sale.receipt_id}`) },
     ...(app.about.prints ? [{ name: labels.print, act: commandAction(`print ${sale.receipt_id}`) }] : []),
     ...(sale.gives_back ? [] : [
-      { name: labels.all, data: app.money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
-      ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ product, quantity }) => product && quantity > 0).map((line) => ({
-        name: labels.one(`1 ${line.name}`), data: app.money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name}`), `back ${sale.receipt_id} 1 #${line.product}`),
+      { name: labels.all, data: money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
+      ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ item, quantity }) => item && quantity > 0).map((line) => ({
+        name: labels.one(`1 ${line.name || labels.amount}`), data: money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name || labels.amount}`), `back ${sale.receipt_id} 1 ${line.item}`),
       })),
     ]),
   ], { wide: true });
   desk.menu(sold.length ? TEXTS.menu.receipts : labels.none, () => sold.map((sale) => ({
     name: sale.lines.map(nameOf).join(", "),
-    data: `${sale.clock}  ${app.money(sale.total_minor)}${sale.gives_back ? ` ${labels.givenBack}` : ""}`,
+    data: `${sale.clock}  ${money(sale.total_minor)}${sale.gives_back ? ` ${labels.givenBack}` : ""}`,
     act: open(sale),
   })), { wide: true });
 }

@@ -1,9 +1,12 @@
 // The price list and the order being entered. This module does not touch the DOM.
 
+import { money, toMinor } from "./money.js";
+import { randomId } from "./store.js";
 import { TEXTS } from "./texts.js";
 
 const DAY = 24 * 60;
-export const TIP = { number: 0, name: TEXTS.tip }; // A pseudo-product for the tip line.
+const PRICES_HOLD_MS = 15 * 60_000; // An unpaid order keeps the prices of its hour for this long, as during a top-up.
+const TIP = { name: TEXTS.tip }; // A pseudo-product for the tip line.
 
 // The price list, as sent by encode_prices in page_protocol.py.
 export class Prices {
@@ -12,9 +15,12 @@ export class Prices {
     this.away = away; // True if takeaway has different VAT rates.
     this.products = new Map(products.map(([number, name, kind, price, deposit, staff, hours]) =>
       [number, { number, name, kind, price, deposit, staff, hours }]));
-    const deposits = new Set(products.map(([, , , , deposit]) => deposit));
-    this.deposits = [...this.products.values()].filter(({ number }) => deposits.has(number));
-    this.sold = [...this.products.values()].filter(({ number }) => !deposits.has(number));
+    const all = [...this.products.values()], uses = new Map();
+    for (const { deposit } of all) uses.set(deposit, (uses.get(deposit) ?? 0) + 1);
+    this.deposits = all.filter(({ number }) => uses.has(number));
+    [this.commonDeposit] = [...this.deposits].sort((a, b) => uses.get(b.number) - uses.get(a.number));
+    this.sold = all.filter(({ number }) => !uses.has(number));
+    this.hasStaffPrices = all.some(({ staff }) => staff !== null);
     this.often = often.map((number) => this.products.get(number));
   }
 
@@ -22,9 +28,9 @@ export class Prices {
     return this.sold.some(({ hours }) => hours.length > 0);
   }
 
-  // Mirrors Product.price_at in mesh/entries/catalogue.py.
+  // Mirrors Product.price_at in mesh/entries/catalogue.py. Without a minute, the usual price holds.
   at(product, minute) {
-    for (const [from, until, price] of product.hours) {
+    for (const [from, until, price] of minute === null ? [] : product.hours) {
       if ((from <= minute && minute < until) || (until < from && !(until <= minute && minute < from))) return price;
     }
     return product.price;
@@ -34,22 +40,60 @@ export class Prices {
 export class Order {
   constructor(prices) {
     this.prices = prices;
-    this.goods = new Map(); // Quantity by product, in order of entry.
+    this.id = randomId();
+    this.goods = new Map(); // Quantity by product, in order of entry. An open amount is a product without a number.
     this.back = new Map(); // Returned deposit items.
     this.away = false;
     this.less = ""; // The discount reason.
     this.tip = 0;
-    this.minute = undefined; // Minute of the day of the first item, which fixes the prices.
+    this.minute = undefined; // Minute of the day of the first item, which fixes the prices; null for the usual prices.
+    this.begunMs = 0;
+    this.typed = ""; // The amount as typed, at a register without a price list.
+    this.isTopUp = false;
+    this.withdrawn = []; // Names of the products that left the price list while this order was waiting.
+  }
+
+  // Return the order as plain data.
+  save() {
+    const items = (counts) => [...counts].map(([{ number, name, price }, quantity]) => ({ number, name, price, quantity }));
+    const { id, away, less, tip, minute, begunMs, typed, isTopUp, prices: { list } } = this;
+    return { id, list, goods: items(this.goods), back: items(this.back), away, less, tip, minute, begunMs, typed, isTopUp, changedMs: Date.now() };
+  }
+
+  // Invert save(), with the current `prices`. Given the current `minute`, an order that has waited long is priced by it.
+  static restore(saved, prices, minute = saved.minute) {
+    const { id, away, less, tip, begunMs, typed, isTopUp } = saved, order = new Order(prices);
+    const isRecent = Date.now() - begunMs < PRICES_HOLD_MS;
+    for (const [items, back] of [[saved.goods, false], [saved.back, true]]) {
+      for (const { number, name, price, quantity } of items) {
+        const product = number ? prices.products.get(number) : order.openAmount(price);
+        if (product) order.add(product, isRecent ? saved.minute : minute, { back, quantity });
+        else order.withdrawn.push(name);
+      }
+    }
+    return Object.assign(order, { id, away, less, tip, typed, isTopUp }, isRecent ? { begunMs } : {});
   }
 
   get isEmpty() {
     return !this.goods.size && !this.back.size;
   }
 
-  add(product, minute, { back = false } = {}) {
-    this.minute ??= minute % DAY;
+  // Return the pseudo-product for an open amount. Equal amounts share a line.
+  openAmount(price) {
+    const known = [...this.goods.keys()].find((product) => !product.number && product.price === price);
+    return known ?? { number: 0, name: TEXTS.receipts.amount, price, staff: null, hours: [] };
+  }
+
+  setTyped(amount, { isTopUp }) {
+    this.add(this.openAmount(toMinor(amount)), null);
+    Object.assign(this, { typed: amount, isTopUp });
+  }
+
+  add(product, minute, { back = false, quantity = 1 } = {}) {
+    if (this.isEmpty) Object.assign(this, { minute: minute === null ? null : minute % DAY, begunMs: Date.now() });
+    this.typed = "";
     const counts = back ? this.back : this.goods;
-    counts.set(product, (counts.get(product) ?? 0) + 1);
+    counts.set(product, (counts.get(product) ?? 0) + quantity);
   }
 
   removeOne(product, { back = false } = {}) {
@@ -57,49 +101,57 @@ export class Order {
     const counts = back ? this.back : this.goods, quantity = counts.get(product) ?? 0;
     if (quantity > 1) counts.set(product, quantity - 1);
     else counts.delete(product);
-    if (this.isEmpty) this.minute = undefined;
+    if (this.isEmpty) Object.assign(this, { minute: undefined, tip: 0, withdrawn: [] });
   }
 
-  // Merge another order into this one.
+  // Add another order's items, which must be from the same price list.
   join(other) {
-    for (const [target, source] of [[this.goods, other.goods], [this.back, other.back]]) {
-      for (const [product, quantity] of source) target.set(product, (target.get(product) ?? 0) + quantity);
+    for (const [counts, back] of [[other.goods, false], [other.back, true]]) {
+      for (const [product, quantity] of counts) this.add(product.number ? product : this.openAmount(product.price), other.minute, { back, quantity });
     }
-    this.minute = other.minute;
     this.away ||= other.away;
     this.less ||= other.less;
-    this.tip ||= other.tip;
+    this.tip += other.tip;
   }
 
   price(product, minute) {
-    const full = this.prices.at(product, this.minute ?? minute);
+    const full = this.prices.at(product, this.isEmpty ? minute : this.minute);
     if (this.less === "staff") return Math.min(full, product.staff ?? full);
     return this.less ? 0 : full;
   }
 
-  // Return [quantity, product, isReturned, amount] for each line. Automatic deposits follow the goods.
+  // Return each line as { quantity, product, amount, isBack, isAutomatic }. Automatic deposits follow the goods.
   lines() {
-    const cups = new Map();
-    for (const [{ deposit }, quantity] of this.goods) if (deposit) cups.set(deposit, (cups.get(deposit) ?? 0) + quantity);
+    const cups = new Map(), line = (product, quantity, price, more) => ({ quantity, product, amount: quantity * price, ...more });
+    for (const [{ deposit }, quantity] of this.goods) {
+      const cup = this.prices.products.get(deposit);
+      if (cup) cups.set(cup, (cups.get(cup) ?? 0) + quantity);
+    }
     return [
-      ...[...this.goods].map(([product, quantity]) => [quantity, product, false, quantity * this.price(product)]),
-      ...[...cups].map(([number, quantity]) => [quantity, this.prices.products.get(number), undefined, quantity * this.prices.products.get(number).price]),
-      ...[...this.back].map(([product, quantity]) => [quantity, product, true, -quantity * product.price]),
-      ...(this.tip ? [[1, TIP, false, this.tip]] : []),
+      ...[...this.goods].map(([product, quantity]) => line(product, quantity, this.price(product))),
+      ...[...cups].map(([product, quantity]) => line(product, quantity, product.price, { isAutomatic: true })),
+      ...[...this.back].map(([product, quantity]) => line(product, quantity, -product.price, { isBack: true })),
+      ...(this.tip ? [line(TIP, 1, this.tip)] : []),
     ];
   }
 
   get total() {
-    return this.lines().reduce((sum, [, , , amount]) => sum + amount, 0);
+    return this.lines().reduce((sum, { amount }) => sum + amount, 0);
   }
 
-  // Build the command for reader/orders/pricing.py. `money` formats an amount.
-  command(money) {
-    const parts = [...this.goods].map(([{ number }, quantity]) => `${quantity} #${number}`);
+  get summary() {
+    const named = this.lines().filter(({ product, isAutomatic }) => product.number && !isAutomatic);
+    return named.map(({ quantity, product: { name }, isBack }) => `${quantity} ${isBack ? TEXTS.back(name) : name}`).join(", ");
+  }
+
+  // Build the command for reader/screen/command_parser.py.
+  command() {
+    if (this.typed) return `${this.isTopUp ? "topup" : "sale"} ${this.typed}`;
+    const parts = [...this.goods].map(([{ number, price }, quantity]) => `${quantity} ${number ? `#${number}` : `amount ${money(price)}`}`);
     parts.push(...[...this.back].map(([{ number }, quantity]) => `${quantity} #${number} back`));
     if (this.away) parts.push("away");
     if (this.less) parts.push(this.less);
     if (this.tip) parts.push(`tip ${money(this.tip)}`);
-    return `order @${this.prices.list}~${this.minute} ${parts.join(", ")}`;
+    return `order @${this.prices.list}${this.minute === null ? "" : `~${this.minute}`} ${parts.join(", ")}`;
   }
 }

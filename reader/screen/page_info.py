@@ -21,7 +21,9 @@ from mesh.replication.backlog import Backlog
 from mesh.shell.devices.device import Device
 from mesh.shell.service.status import StatusReporter
 from mesh.views.lists.stock import stock_levels_at
+from mesh.views.register.sales import format_plain_amount
 from reader.display.panel_parts import order_choices
+from reader.orders.item_list import AMOUNT
 from reader.orders.local_time import format_local_time
 from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import Abilities
@@ -85,6 +87,7 @@ class PageInfo:
             courier_by=self._courier_by(),
             list=catalogue_id(self._device.views.catalogue.current()),
             is_test=self._device.identity.root.is_test,
+            has_antenna=abilities.has_antenna,
             left=self._low_stock,
             catch_up_percent=None if backlog is None else backlog.percent,
         )
@@ -134,11 +137,14 @@ class PageInfo:
 
     def _summarise(self, entry: Entry, sale: SaleBody) -> ReceiptSummary:
         price_list = self._device.views.catalogue.named(sale.order.catalogue.hex()) if sale.order.catalogue else None
-        lines = []
+        lines, goods = [], Counter(line.product for line in sale.order.lines if line.kind is LineKind.GOODS)
         for line in sale.order.lines:
             product = None if price_list is None else price_list.product(line.product)
             name = "" if product is None else product.name
-            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor))
+            item = f"#{line.product}" if line.product else ""
+            if line.kind is LineKind.GOODS and (not line.product or goods[line.product] > 1):
+                item = f"{AMOUNT} {format_plain_amount(line.unit_minor, self._register.currency())}"
+            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item))
         total = sum(line.gross_minor for line in sale.order.lines)
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
         return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id)

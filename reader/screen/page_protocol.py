@@ -61,7 +61,10 @@ SCREEN_HEADER: Final = "x-tapmesh-screen"
 _SCREEN_PARAMETER: Final = "screen"
 _RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
-SCRIPTS: Final = ("card", "desk", "grid", "menus", "order", "page", "sell", "sound", "texts", "wake_lock", "wire")
+SCRIPTS: Final = (
+    *("actions", "card", "desk", "grid", "keyboard", "menus", "money", "order", "orders", "page", "quantity", "sell"),
+    *("sound", "status", "store", "texts", "wake_lock", "wire"),
+)
 FILES: Final = {
     "/": "page.html",
     "/card.css": "card.css",
@@ -195,6 +198,7 @@ class RegisterInfo:
     list: str = ""
     """The id of the current price list. The page reloads prices when it changes."""
     is_test: bool = False
+    has_antenna: bool = True
     left: Mapping[int, int] = field(default_factory=dict)
     """Remaining quantity by product number, for products that are low in stock."""
     catch_up_percent: int | None = None
@@ -211,6 +215,8 @@ class ReceiptSummaryLine:
     quantity: int
     name: str
     gross_minor: int
+    item: str = ""
+    """The line's name in a `back` command; empty if it cannot be refunded alone."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 import { em, createElement, query, setText } from "./card.js";
 import { onButton } from "./desk.js";
 import { more } from "./menus.js";
+import { money } from "./money.js";
 import { TEXTS } from "./texts.js";
 
 const FAVOURITES = 12; // Up to this many products need no tabs.
@@ -27,13 +28,13 @@ export function sellKeys(app) {
   const isBacks = (name) => name === TEXTS.backs && app.prices.deposits.length > 1;
 
   function item(product, back) {
-    const { order } = app, { minute } = app.about;
+    const { order, minute } = app;
     return {
       name: back ? TEXTS.back(product.name) : product.name,
-      data: app.money(back ? -product.price : order.price(product, minute)),
+      data: money(back ? -product.price : order.price(product, minute)),
       stockNote: () => (back ? "" : fewLeft(app.about.left?.[product.number])),
       quantity: () => (back ? app.order.back : app.order.goods).get(product) ?? 0,
-      act: () => { app.order.add(product, app.about.minute, { back }); app.typed(); },
+      act: () => app.add(product, { back }),
     };
   }
 
@@ -77,21 +78,30 @@ export function sellKeys(app) {
     drawBar();
   }
 
+  // Each guest starts on the same page, so that staff can find products by habit.
+  function firstPage() {
+    page = "";
+    if (!desk.isOpen) desk.grid.firstPage();
+    list();
+  }
+
   // Update quantities and tab markers without a new layout.
   function count() {
     if (!app.hasPrices || desk.isOpen) return;
     desk.grid.refresh();
-    const kinds = new Set([...app.order.goods.keys()].map(({ kind }) => kind || TEXTS.other));
+    app.quantity.draw();
+    const kinds = new Set([...app.order.goods.keys()].filter(({ number }) => number).map(({ kind }) => kind || TEXTS.other));
     for (const tab of tabs.children) tab.classList.toggle("has", kinds.has(tab.dataset.page ?? "") || (tab.dataset.rest !== undefined && tabs.rest.some((name) => kinds.has(name))));
   }
 
   // Build the bottom bar for a price list. drawBar() then updates it in place.
   function makeBar() {
-    const { prices, hasPrices } = app, [deposit] = prices.deposits, several = prices.deposits.length > 1;
+    const { prices, hasPrices } = app, deposit = prices.commonDeposit;
     const key = (action, className, ...children) => createElement("button", { type: "button", className, dataset: { do: action } }, ...children);
     const span = (textContent = "") => createElement("span", { textContent });
     const buttons = hasPrices ? [
-      ...(deposit ? [key("cup", "key", span(several ? TEXTS.backs : TEXTS.back(deposit.name)), createElement("data", { textContent: several ? "" : app.money(-deposit.price) }), createElement("b"))] : []),
+      ...(deposit ? [key("cup", "key", span(TEXTS.back(deposit.name)), createElement("data", { textContent: money(-deposit.price) }), createElement("b"))] : []),
+      ...(prices.deposits.length > 1 ? [key("backs", "", TEXTS.backs)] : []),
       ...(prices.away ? [key("place", "either", span(TEXTS.here), span(TEXTS.away))] : []),
     ] : [key("void", "", TEXTS.takeBack), key("more", "", TEXTS.more)];
     bar.style.setProperty("--beside", buttons.length);
@@ -101,15 +111,15 @@ export function sellKeys(app) {
   function drawBar() {
     if (!bar.children.length) return; // The price list has not arrived yet.
     const { order, hasPrices, sells } = app, button = (action) => bar.querySelector(`[data-do=${action}]`);
-    const total = hasPrices ? order.total : Number(desk.typed), any = hasPrices ? !order.isEmpty : total > 0;
+    const total = hasPrices ? order.total : Number(desk.typed), any = app.isEntering;
     const go = button("pay"), cup = button("cup"), place = button("place"), voidButton = button("void");
     const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.orderCommand === "topup" ? TEXTS.topUp : TEXTS.pay;
     setText(go.firstChild, word);
-    setText(go.lastChild, !any ? "" : hasPrices ? app.money(Math.abs(total)) : desk.amount);
+    setText(go.lastChild, !any ? "" : hasPrices ? money(Math.abs(total)) : desk.amount);
     go.disabled = !(sells && any);
     go.classList.toggle("lit", sells && any);
     if (cup) {
-      const back = [...order.back.values()].reduce((sum, quantity) => sum + quantity, 0);
+      const back = order.back.get(app.prices.commonDeposit) ?? 0;
       setText(cup.lastChild, back ? String(back) : "");
       cup.classList.toggle("lit", back > 0);
     }
@@ -128,13 +138,14 @@ export function sellKeys(app) {
     if (dataset.do === "pay") return app.pay();
     if (dataset.do === "more") return more(app);
     if (dataset.do === "void") return app.do("void");
-    if (dataset.do === "place") order.away = !order.away;
-    else if (prices.deposits.length > 1) {
-      page = TEXTS.backs;
-      return list();
-    } else order.add(prices.deposits[0], app.about.minute, { back: true });
-    app.typed();
+    if (dataset.do === "cup") return app.add(prices.commonDeposit, { back: true });
+    if (dataset.do === "place") {
+      order.away = !order.away;
+      return app.edited();
+    }
+    page = isBacks(page) ? "" : TEXTS.backs;
+    list();
   });
   new ResizeObserver(() => { if (app.hasPrices && !desk.isOpen) drawTabs(pages()); }).observe(tabs);
-  return { list, count, bar: drawBar };
+  return { list, firstPage, count, bar: drawBar };
 }

@@ -13,20 +13,25 @@ function storeKey(newKey) {
   history.replaceState(null, "", location.pathname);
 }
 
-// Calls `onState(state)` for each state, `missed()` when a command came too late, and `onDisconnect(reason)` with
-// "wrongKey", "elsewhere" or "noReader".
+let screenId = "";
+
+// Calls `onOpen()` for each connection, `onState(state)` for each state, `onMissed()` when a command came too late,
+// `onOutcomes(outcomes)` in answer to ask(), and `onDisconnect(reason)` with "wrongKey", "elsewhere" or "noReader".
 export class Wire {
-  constructor({ onState, missed, onDisconnect }) {
-    Object.assign(this, { onState, missed, onDisconnect });
+  constructor(screen, handlers) {
+    screenId = screen;
+    Object.assign(this, handlers);
     this.connect();
   }
 
   connect() {
-    const socket = new WebSocket(`${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/live?${key}`);
+    const socket = new WebSocket(`${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/live?${key}&screen=${screenId}`);
     this.socket = socket;
+    socket.onopen = () => this.onOpen();
     socket.onmessage = ({ data }) => {
       const message = JSON.parse(data);
-      if ("missed" in message) return this.missed();
+      if ("missed" in message) return this.onMissed();
+      if ("outcomes" in message) return this.onOutcomes(message.outcomes);
       if ("key" in message) return storeKey(message.key);
       this.number = message.number;
       this.onState(message);
@@ -59,6 +64,15 @@ export class Wire {
     this.send(`do ${this.number} ${command}`);
   }
 
+  // Send a new order. `ids` is its id, or "ID+OLD" if it extends another.
+  submit(ids, command) {
+    this.send(`new ${this.number} ${ids} ${command}`);
+  }
+
+  ask(orderIds) {
+    this.send(`ask ${orderIds.join(" ")}`);
+  }
+
   painted(number, when) {
     const now = performance.now(), microseconds = (time) => Math.round(time * 1000);
     this.send(`painted ${number} ${microseconds(Math.max(0, now - when))} ${microseconds(now)}`);
@@ -77,7 +91,7 @@ export function reportPaints(wire) {
 // GET a JSON route, or POST `payload` to it. Return null on any failure.
 export async function fetchJson(path, payload) {
   try {
-    const response = await fetch(path, { headers: { "x-tapmesh-key": key }, ...(payload ? { method: "POST", body: payload } : {}) });
+    const response = await fetch(path, { headers: { "x-tapmesh-key": key, "x-tapmesh-screen": screenId }, ...(payload ? { method: "POST", body: payload } : {}) });
     return response.ok ? await response.json() : null;
   } catch {
     return null;

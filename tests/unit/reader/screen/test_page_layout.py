@@ -18,7 +18,8 @@ from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
 from reader.messages import type_or_touch
 from reader.payments.abilities import Abilities
-from reader.screen.page_protocol import RegisterInfo
+from reader.screen.outcomes import Outcome
+from reader.screen.page_protocol import RegisterInfo, encode_missed
 from reader.tap.phases import Idle
 from reader.tap.state import TapState
 from tests.chromium import Chromium
@@ -189,22 +190,23 @@ def test_a_touch_is_answered_without_asking_the_reader(browser):
 
 
 @pytest.mark.full
-def test_missed_order_is_resent_and_rejected_order_is_restored(
-    browser,
-):
+def test_missed_order_is_resent_and_rejected_order_is_restored(browser):
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
         staff.touch("Radler 0.4", "Pay")
         [said] = still.said
-        still.page.run("reader.onmessage({data: '{\"missed\": 1}'})")
         still.says(Panel(Light.PLAIN, "BALANCE", "EUR 3.00", choices=SELLS), 5)
+        still.receive(encode_missed(1))
+        still.answers(Outcome.UNPAID)
         assert still.said == [said]
         still.says(
             Panel(Light.PLAIN, "PLEASE NOTE", staff="It is not sold any more.", choices=SELLS, is_rejection=True), 5
         )
+        still.answers(Outcome.UNPAID)
         staff.touch("Pay")
         assert still.said == [said]
         still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
+        still.answers(Outcome.OPEN)
         assert not staff.text(".sell .go span:last-child"), "the reader has it"
 
 
@@ -258,4 +260,5 @@ def test_page_messages_keep_their_values_and_special_characters(browser):
         assert staff.text(".here") == "`nur` ${hier} 5%: 412.50"
         still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
         staff.choose('B"ar')
-        assert still.said == ["cash"]
+        staff.touch("6.50")
+        assert still.said == ["cash 6.50"]

@@ -1,0 +1,64 @@
+// The card's buttons for the reader's current state. `app` is the App of page.js.
+import { PAYMENT_LABELS } from "./catalogue.js";
+import { likelyCash, money, roundMoney } from "./money.js";
+import { TEXTS } from "./texts.js";
+
+const NOTES_SHOWN = 4, NOTES_MAX = 6; // Beside the exact amount, and after Cash was touched.
+
+const button = (label, act, isLit = false) => ({ label, act, isLit });
+
+// Return { caption, addition, tenders, buttons }, from top to bottom and each optional: the name of an unpaid order, a
+// button that extends the open order, a row of cash amounts, and the other buttons.
+export function cardActions(app) {
+  const { state } = app, can = (choice) => state.choices.includes(choice);
+  const command = (label, text, isLit) => button(label, () => app.do(text), isLit);
+  if (!app.isOwn) return { buttons: state.open_order ? [button(TEXTS.takeOver, () => app.takeOver())] : [] };
+  if (can("not-served")) return { buttons: [command(TEXTS.yes, "served", true), command(TEXTS.no, "not-served")] };
+  if (can("not-charged")) return { buttons: [command(TEXTS.yes, "charged", true), command(TEXTS.no, "not-charged")] };
+  if (can("served")) return { buttons: [command(TEXTS.done, "served", true)] };
+  if (state.qr && !app.isDismissed) return { buttons: [button(TEXTS.done, () => app.dismiss())] };
+  if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
+  if (state.light === "amber" && state.offers.length === 1) return { buttons: [command(...state.offers[0], true)] };
+  const receipt = can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
+  const [unpaid] = app.orders.unpaid;
+  if (!unpaid || !app.sells || state.light === "green" || state.table.length) return { buttons: receipt };
+  return { caption: TEXTS.notPaid(app.describe(unpaid)), buttons: [...unpaidActions(app, unpaid), ...receipt] };
+}
+
+export const unpaidActions = (app, saved) => [
+  button(TEXTS.resume, () => app.resume(saved), true),
+  button(TEXTS.change, () => app.edit(saved)),
+  button(TEXTS.discard, () => app.discard(saved)),
+];
+
+function paymentActions(app, can, command) {
+  const { desk, submenu, state: { choices, offers, light, part, cash_due: due } } = app;
+  const open = (label, name, isLit) => button(label, () => app.openSubmenu(name), isLit);
+  const ask = (label, title, verb) => button(label, () => desk.ask(title, "amount", TEXTS.ok, (value) => app.do(`${verb} ${value}`)));
+  const cancel = can("cancel") ? [command(part ? TEXTS.undo : TEXTS.cancel, "cancel")] : [];
+  if (light === "red" && can("wristband") && !submenu) {
+    const first = offers.length === 1 ? [command(...offers[0], true)] : [];
+    return { buttons: [...first, open(TEXTS.anotherWay, "another", !first.length), ...cancel] };
+  }
+
+  // The reader computes the change.
+  const tender = (label, minor) => command(label, `cash ${money(minor)}`);
+  const notes = can("cash") && due > 0 ? likelyCash(due).slice(0, NOTES_MAX).map((sum) => tender(roundMoney(sum), sum)) : null;
+  const tenders = notes ? [tender(money(due), due), ...notes.slice(0, NOTES_SHOWN)] : [];
+  if (submenu === "cash" && notes) {
+    return { tenders, buttons: [...notes.slice(NOTES_SHOWN), ask(TEXTS.otherCash, TEXTS.ask.cash, "cash"), open(TEXTS.leave, "")] };
+  }
+
+  const cash = PAYMENT_LABELS.get("cash");
+  const method = (choice) => {
+    if (choice === "float") return ask(cash, TEXTS.ask.floatFirst, "float");
+    if (choice === "cash" && notes) return open(cash, "cash");
+    return PAYMENT_LABELS.has(choice) ? command(PAYMENT_LABELS.get(choice), choice) : [];
+  };
+  const methods = choices.flatMap(method);
+  if (can("part") && !can("wristband") && !can("voucher")) methods.push(ask(TEXTS.part, TEXTS.ask.part, "part"));
+  // Unless the guest just holds a wristband to the reader, staff must choose, so highlight the likeliest way.
+  const likeliest = choices[0] === "cash" && notes ? tenders[0] : methods[0];
+  if (likeliest && (light !== "plain" || part || can("wristband") || !app.about.has_antenna)) likeliest.isLit = true;
+  return { addition: app.canAmend && button(TEXTS.addToOrder(money(app.order.total)), () => app.amend()), tenders, buttons: [...methods, ...cancel] };
+}

@@ -1,0 +1,26 @@
+// The status line, drawn from the reader's answer to /about.
+import { query, setText } from "./card.js";
+import { money } from "./money.js";
+import { TEXTS } from "./texts.js";
+
+export function drawStatus(about) {
+  const [name, clock, test, alone, here] = [".status b", ".clock", ".test", ".alone", ".here"].map(query);
+  setText(name, about.cashier || about.name); // Staff know their bar, but may forget who is signed in.
+  setText(clock, [Math.floor(about.minute / 60), about.minute % 60].map((part) => String(part).padStart(2, "0")).join(":"));
+  setText(test, TEXTS.isTest);
+  test.hidden = !about.is_test;
+  setText(alone, about.courier_by ? TEXTS.courierBy(about.courier_by) : TEXTS.noNetwork);
+  alone.hidden = about.has_network && !about.courier_by;
+  alone.classList.toggle("due", !!about.courier_by);
+  // Both do not fit, and a courier resolves both.
+  setText(here, about.here_only_minor && !about.courier_by ? TEXTS.hereOnly(money(about.here_only_minor)) : "");
+  drawCatchUp(about.catch_up_percent ?? null);
+}
+
+function drawCatchUp(percent) {
+  const [figure, bar] = [".catch-up", ".status progress"].map(query);
+  figure.hidden = bar.hidden = percent === null;
+  bar.value = percent ?? 0;
+  bar.ariaLabel = TEXTS.catchingUp(bar.value);
+  setText(figure, bar.ariaLabel);
+}
