@@ -125,6 +125,15 @@ OPEN_INTENTS_MAX: Final = 1024
 """Unresolved taps of one reader: wristbands that were pulled away and never came back."""
 UNFINISHED_PER_END_MAX: Final = 512
 """Unresolved taps per END entry. A reader may write several entries at shutdown."""
+TABLE_ROWS_MAX: Final = 20_000
+"""Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
+TABLE_COLUMNS_MAX: Final = 1024
+TABLE_CELLS_MAX: Final = 500_000
+WORKBOOK_CELLS_MAX: Final = 60_000
+"""Filled cells in all sheets of a workbook. They take longer to read than those of a CSV file."""
+WORKBOOK_XML_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Unpacked size of a workbook, without its pictures."""
+WORKBOOK_PARTS_MAX: Final = 1024
 PRODUCTS_MAX: Final = 500
 """The price list must fit in one entry."""
 PRICES_CSV_BYTES_MAX: Final = 1024 * 1024

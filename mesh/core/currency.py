@@ -15,7 +15,7 @@ _CODE: Final = re.compile(r"[A-Z]{3}")
 _WHOLE_DIGITS: Final = 12
 _DECIMALS: Final = r"(?:(?P<point>[.,])(?P<decimals>[0-9]{1,4}))?"
 _THOUSANDS: Final = re.compile(r"[0-9]{1,3}(?:[.,'\u2019\s][0-9]{3})+(?:[.,][0-9]*)?")
-_SIGNS: Final = {
+CURRENCY_SYMBOLS: Final = {
     "EUR": ("€", "euro", "euros"),
     "GBP": ("£",),
     **dict.fromkeys("USD AUD CAD NZD HKD SGD MXN".split(), ("$",)),
@@ -74,9 +74,7 @@ class Currency:
         >>> Currency("EUR", 2).parse("6,50 €")
         650
         """
-        names = "|".join(map(re.escape, (self.code, *_SIGNS.get(self.code, ()))))
-        typed = half_width(text).strip()
-        bare = re.sub(rf"^(?:{names})\s*(?=[0-9.,])|(?<=[0-9])\s*(?:{names})$", "", typed, count=1, flags=re.IGNORECASE)
+        bare = self.strip_symbol(half_width(text).strip())
         digits_max = max(_WHOLE_DIGITS, len(str(maximum_minor)))
         match = re.fullmatch(rf"(?P<whole>[0-9]{{0,{digits_max}}}){_DECIMALS}", bare)
         decimals_max = {".": self.exponent, ",": min(2, self.exponent)}
@@ -87,6 +85,16 @@ class Currency:
             limit = self.format(maximum_minor)
             raise BadAmount(_("{text} is more than any amount allowed here, {limit}").format(text=text, limit=limit))
         return amount_minor
+
+    @property
+    def symbol_pattern(self) -> str:
+        """A regular expression for the currency's code and symbols, in any letter case."""
+        return f"(?i:{'|'.join(map(re.escape, (self.code, *CURRENCY_SYMBOLS.get(self.code, ()))))})"
+
+    def strip_symbol(self, text: str) -> str:
+        """Remove the currency's code or symbol from before or after a number."""
+        symbol = self.symbol_pattern
+        return re.sub(rf"^{symbol}\s*(?=[0-9.,])|(?<=[0-9\u2013\u2014-])\s*{symbol}$", "", text, count=1)
 
     def _syntax_error(self, text: str, bare: str) -> str:
         if _THOUSANDS.fullmatch(bare) is None:

@@ -1,25 +1,26 @@
-"""Parser for readers.csv, the list of devices to enrol.
+"""Parser for the list of devices to enrol.
 
 The columns are `name`, `roles` and optionally `zone`. Roles are separated by spaces, plus signs, slashes or commas.
 """
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from mesh.core.device_name import check_device_name, same_device_name
+from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
-from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
+from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
+from mesh.spreadsheets.sections import SkippedRows, find_headings, total_subject
+from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, format_problems, read_sheet, suggestion
 
 COLUMNS: Final = ("name", "roles", "zone")
 _REQUIRED: Final = ("name", "roles")
-_BETWEEN_ROLES: Final = re.compile(r"[\s,;+/&]+")
+_BETWEEN_ROLES: Final = re.compile(r"[\s,;+/&|]+")
 _ROLES: Final = {role.value: role for role in Role}
 
 
@@ -31,19 +32,32 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
     """Return the assignments in file order, or raise :class:`BadDeviceList`. `zones` are the venue's zone names."""
     try:
         sheet = read_sheet(data, COLUMNS, _REQUIRED, note=note)
+        sheet.check_length(JOIN_DEVICES_MAX, "devices")
     except BadSheet as error:
         raise _list_error(str(error)) from error
     problems: list[str] = []
     assignments: list[DeviceAssignment] = []
-    lines: list[int] = []
+    seen: dict[str, tuple[str, int]] = {}
+    (headings, remarks), skipped = find_headings(sheet, "name"), SkippedRows(sheet)
     for line, cells in sheet.rows:
-        assignment, row_problems = _parse_row(sheet.texts(cells), zones)
+        texts = sheet.texts(cells)
+        if line in headings or line in remarks:
+            skipped.add("for lack of a role, as a heading or remark", line, (headings.get(line) or remarks[line]))
+            continue
+        if total_subject(texts["name"]) is not None and not any(role in texts["roles"].lower() for role in _ROLES):
+            skipped.add("as a total", line, texts["name"])
+            continue
+        assignment, row_problems = _parse_row(texts, zones, suggest=len(problems) < PROBLEMS_SHOWN_MAX)
         if (width_error := sheet.misfit(cells)) is not None:
             row_problems.insert(0, width_error)
-        row_problems += _duplicates(assignment, assignments, lines)
-        problems += [f"line {line}: {problem}" for problem in row_problems]
+        other, first = seen.setdefault(folded_name(assignment.name), (assignment.name, line))
+        if assignment.name and first != line:
+            row_problems.append(
+                f"{quoted(assignment.name)} could be confused with {quoted(other)} in {sheet.place(first)}"
+            )
+        problems += [f"{sheet.place(line)}: {problem}" for problem in row_problems]
         assignments.append(assignment)
-        lines.append(line)
+    skipped.report(note)
     if not assignments:
         problems.append("the list has no devices")
     if len(assignments) > JOIN_DEVICES_MAX:
@@ -53,38 +67,24 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
     return assignments
 
 
-def _parse_row(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[DeviceAssignment, list[str]]:
+def _parse_row(texts: Mapping[str, str], zones: Sequence[str], *, suggest: bool) -> tuple[DeviceAssignment, list[str]]:
+    """Return the assignment and its errors. Suggestions are slow, so `suggest` only for errors that will be shown."""
     problems = []
     name_problem = check_device_name(texts["name"])
     if name_problem is not None:
-        problems.append(f"{texts['name']!r}: {name_problem}")
-    given = [role.lower() for role in _BETWEEN_ROLES.split(texts["roles"]) if role]
+        problems.append(f"{quoted(texts['name'])}: {name_problem}")
+    given = [*dict.fromkeys(filter(None, _BETWEEN_ROLES.split(texts["roles"].lower())))]
     if not given:
         problems.append("no role: a device needs at least one")
     problems += [
-        f"{role!r} is not a role{_suggestion(role, _ROLES)}; choose from {', '.join(_ROLES)}"
-        for role in given
-        if role not in _ROLES
+        f"{quoted(role)} is not a role{suggestion(role, _ROLES if suggest else ())}; choose from {', '.join(_ROLES)}"
+        for role in [role for role in given if role not in _ROLES][: len(_ROLES)]
     ]
     zone = texts.get("zone") or None
     if zone is not None and zone not in zones:
-        problems.append(f"zone {zone!r} is not in the venue configuration{_suggestion(zone, zones)}")
+        hint = suggestion(zone, zones if suggest else ())
+        problems.append(f"zone {quoted(zone)} is not in the venue configuration{hint}")
     return DeviceAssignment(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
-
-
-def _duplicates(assignment: DeviceAssignment, assignments: list[DeviceAssignment], lines: list[int]) -> list[str]:
-    return [
-        f"{assignment.name!r} could be confused with {other.name!r} in line {line}"
-        for other, line in zip(assignments, lines, strict=True)
-        if assignment.name and same_device_name(assignment.name, other.name)
-    ]
-
-
-def _suggestion(word: str, known: Iterable[str]) -> str:
-    """Return a "did you mean" hint for the closest known word, ignoring case."""
-    folded = {name.casefold(): name for name in known}
-    close = difflib.get_close_matches(word.casefold(), list(folded), n=1)
-    return f" (did you mean {folded[close[0]]!r}?)" if close else ""
 
 
 def _list_error(problems: str) -> BadDeviceList:

@@ -1,29 +1,33 @@
-"""Parser for prices.csv. The columns `product` and `price` are required, and these are optional:
+"""Parser for the price list. The columns `product` and `price` are required, and these are optional:
 
 * `vat`, and `vat away` for takeaway; prices include VAT;
 * `category`;
 * `deposit`: an amount, or the name of another product, such as "Cup";
 * `staff`: the staff price;
-* `bars`: the comma-separated registers that sell the product; empty for all;
+* `bars`: the registers that sell the product, separated by commas or line breaks; empty for all;
 * a time range, such as `17:00-18:30`: the price during that time.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from mesh.core.currency import BadAmount, Currency
+from mesh.core.currency import CURRENCY_SYMBOLS, BadAmount, Currency
+from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.limits import PRICE_HOURS_MAX, PRODUCT_NAME_CHARS_MAX, PRODUCTS_MAX
-from mesh.spreadsheets.sheet import BadSheet, Note, Sheet, format_problems, ignore_note, read_sheet
+from mesh.spreadsheets import vat
+from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
+from mesh.spreadsheets.price_layout import EXPORT_COLUMNS, Record, product_records, without_needless_variations
+from mesh.spreadsheets.sections import HEADING_HINT, lone_text
+from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
+from mesh.spreadsheets.split_cells import find_split_cells
+from mesh.spreadsheets.values import is_blank, is_unusual_amount, parse_amount, parse_flag, parse_time_range
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
-_RATE: Final = re.compile(r"([0-9]{1,2})(?:[.,]([0-9]{1,2}))?\s*%?")
-_HOURS: Final = re.compile(r"([0-9]{1,2})(?:[:.h]([0-9]{2}))?\s*[-\u2013]\s*([0-9]{1,2})(?:[:.h]([0-9]{2}))?")
-_SUMS: Final = frozenset({"total", "totals", "sum", "summe", "gesamt", "somme"})
 
 
 class BadPrices(LocalError):
@@ -57,112 +61,149 @@ def read_prices(
 ) -> list[PriceRow]:
     """Return the products in file order, followed by generated deposit products, or raise :class:`BadPrices`."""
     try:
-        sheet = read_sheet(data, COLUMNS, COLUMNS[:2], note=note)
-        hours = _time_columns(sheet)
+        sheet = find_table(data, COLUMNS, COLUMNS[:2], note, EXPORT_COLUMNS)
+        sheet.check_length(PRODUCTS_MAX, "products")
+        _check_currency(sheet, currency)
+        sheet = without_needless_variations(vat.without_tax_names(sheet))
+        hours = _time_columns(sheet, note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
+    vat_flags = vat.flag_columns(sheet, note)
+    sheet.note_columns(note, also_used={*hours, *vat_flags})
+    records = product_records(sheet, vat_flags, currency, note)
+    _check_count(len(records))
+    split_lines = find_split_cells(replace(sheet, rows=[(r.line, r.cells) for r in records]), hours, currency, note)
+    parser = _RowParser(sheet, currency, hours, vat.fraction_columns(sheet, note), note)
     problems: list[str] = []
     rows: list[PriceRow] = []
     lines: dict[str, int] = {}
-    for line, cells in sheet.rows:
-        row, row_problems = _parse_row(sheet.texts(cells), currency)
-        if _is_total_row(row, rows):
-            continue
-        row = replace(row, hours=_timed_prices(cells, hours, currency, row_problems))
-        if (width_error := sheet.misfit(cells)) is not None:
-            row_problems.insert(0, f"{width_error} (quote prices that contain a comma, or use semicolons)")
-        first = lines.setdefault(row.name.casefold(), line)
-        if first != line:
-            row_problems.append(f"{row.name!r} duplicates line {first}")
-        problems += [f"line {line}: {problem}" for problem in row_problems]
+    for record in records:
+        row, row_problems = parser.parse(record)
+        if record.line in split_lines:
+            row_problems = [split_lines[record.line]]
+        first = lines.setdefault(row.name.casefold(), record.line)
+        if first != record.line and row.name:
+            row_problems.append(f"{quoted(row.name)} duplicates {sheet.place(first)}")
+        problems += [f"{sheet.place(record.line)}: {problem}" for problem in row_problems]
         rows.append(row)
     if not rows:
         problems.append("the list has no products")
-    rows = _with_deposits(rows, lines, currency, problems)
+    places = {name: sheet.place(line) for name, line in lines.items()}
+    rows = _with_deposits(rows, places, currency, problems)
+    _check_count(len(rows))
     for name, problem in rules(rows):
-        prefix = f"line {lines[name.casefold()]}: " if name.casefold() in lines else ""
-        problems.append(f"{prefix}{problem}")
-    if len(rows) > PRODUCTS_MAX:
-        problems.insert(0, f"the list has {len(rows)} products; the limit is {PRODUCTS_MAX}")
+        problems.append(f"{places[name.casefold()]}: {problem}" if name and name.casefold() in places else problem)
     if problems:
         raise _list_error(format_problems(problems))
+    if high := [
+        lines[row.name.casefold()] for row in rows if max(row.rate or 0, row.away_rate or 0) > vat.REAL_RATE_MAX
+    ]:
+        note(f"The VAT rate is higher than any country's standard rate: check {sheet.places(high)}.")
     return rows
 
 
-def _parse_row(texts: Mapping[str, str], currency: Currency) -> tuple[PriceRow, list[str]]:
-    problems: list[str] = []
-    name, category = texts["product"], texts.get("category", "")
-    if not 1 <= len(name) <= PRODUCT_NAME_CHARS_MAX or not name.isprintable():
-        problems.append(f"a product's name must have 1 to {PRODUCT_NAME_CHARS_MAX} characters, not {name!r}")
-    if len(category) > PRODUCT_NAME_CHARS_MAX:
-        problems.append(f"a category may have at most {PRODUCT_NAME_CHARS_MAX} characters")
-    price_minor = _amount(texts["price"], currency, problems)
-    staff_minor = _amount(texts["staff"], currency, problems) if texts.get("staff") else None
-    if staff_minor is not None and staff_minor > price_minor:
-        problems.append(f"the staff price exceeds the regular price: {texts['staff']}")
-    rate, away = (_rate(texts.get(column, ""), problems) for column in ("vat", "vat away"))
-    away = None if away == rate else away
-    bars = tuple(filter(None, (bar.strip() for bar in texts.get("bars", "").split(","))))
-    return PriceRow(name, category, price_minor, rate, away, texts.get("deposit", ""), staff_minor, bars=bars), problems
+def _check_count(count: int) -> None:
+    if count > PRODUCTS_MAX:
+        raise _list_error(f"the list has {count} products; the limit is {PRODUCTS_MAX}")
 
 
-def _amount(text: str, currency: Currency, problems: list[str]) -> int:
-    try:
-        return currency.parse(text)
-    except BadAmount as error:
-        problems.append(str(error))
-        return 0
+def _check_currency(sheet: Sheet, currency: Currency) -> None:
+    """Raise `BadSheet` if the heading of the prices names another currency, as in `Price (USD)`."""
+    heading = sheet.headings[sheet.columns["price"]]
+    named = {
+        code
+        for word in re.findall(r"[a-z]{3,}|[^\w\s]", heading.lower())
+        for code, symbols in CURRENCY_SYMBOLS.items()
+        if word == code.lower() or word in symbols
+    }
+    if named and currency.code not in named and not (currency.code not in CURRENCY_SYMBOLS and "$" in heading):
+        raise BadSheet(
+            f"{sheet.place(sheet.header)}: column {heading!r} is not in the venue's currency, {currency.code}"
+        )
 
 
-def _rate(stated: str, problems: list[str]) -> int | None:
-    if not stated:
-        return None
-    match = _RATE.fullmatch(stated)
-    if match is None or stated.startswith(("0.", "0,")):
-        problems.append(f"VAT must be a percentage like 20 or 5.5, not {stated!r}")
-        return None
-    return int(match[1]) * 100 + int((match[2] or "0").ljust(2, "0"))
-
-
-def _is_total_row(row: PriceRow, above: Sequence[PriceRow]) -> bool:
-    """Return True for a row that only sums the prices above it."""
-    return row.name.casefold() in _SUMS and row.price_minor == sum(product.price_minor for product in above) > 0
-
-
-# --- Prices by the time of day ----------------------------------------------------------------------------------
-
-
-def _time_columns(sheet: Sheet) -> dict[int, tuple[int, int]]:
+def _time_columns(sheet: Sheet, note: Note) -> dict[int, tuple[int, int]]:
     """Map the index of each time range column to its (start, end) in minutes since midnight."""
     found: dict[int, tuple[int, int]] = {}
-    for index, name in enumerate(sheet.names):
-        match = _HOURS.fullmatch(name)
-        if match is None:
-            continue
-        start, end = (int(match[index]) * 60 + int(match[index + 1] or 0) for index in (1, 3))
-        if start >= 24 * 60 or end > 24 * 60 or start == end or max(match[2] or "", match[4] or "") >= "60":
-            raise BadSheet(f"line {sheet.header}: {name!r} is not a time range like 17:00-18:30")
-        found[index] = start, end
+    for index, heading in enumerate(sheet.headings):
+        try:
+            span = parse_time_range(heading)
+        except ValueError as error:
+            raise BadSheet(f"{sheet.place(sheet.header)}: {heading!r} is not a time range like 17:00-18:30") from error
+        if span is not None:
+            found[index] = span
     if len(found) > PRICE_HOURS_MAX:
-        raise BadSheet(f"line {sheet.header}: {len(found)} time ranges; the limit is {PRICE_HOURS_MAX}")
+        raise BadSheet(f"{sheet.place(sheet.header)}: {len(found)} time ranges; the limit is {PRICE_HOURS_MAX}")
+    for index, span in found.items():
+        start, end = (f"{minutes // 60:02}:{minutes % 60:02}" for minutes in span)
+        if sheet.headings[index] != f"{start}-{end}":
+            note(f"Column {sheet.headings[index]!r} is read as the prices from {start} to {end}.")
     return found
 
 
-def _timed_prices(
-    cells: Sequence[str], hours: Mapping[int, tuple[int, int]], currency: Currency, problems: list[str]
-) -> tuple[tuple[int, int, int], ...]:
-    """Parse a row's time-dependent prices, skipping empty cells."""
-    stated = (
-        (span, cells[index].strip()) for index, span in hours.items() if index < len(cells) and cells[index].strip()
-    )
-    return tuple((*span, _amount(text, currency, problems)) for span, text in stated)
+@dataclass(frozen=True, slots=True)
+class _RowParser:
+    """Parses the cells of one product."""
+
+    sheet: Sheet
+    currency: Currency
+    hours: Mapping[int, tuple[int, int]]
+    fraction_columns: Collection[str]
+    note: Note
+
+    def parse(self, record: Record) -> tuple[PriceRow, list[str]]:
+        """Return the product and its errors."""
+        problems: list[str] = []
+        texts = {
+            column: "" if column != "product" and is_blank(text) else text for column, text in record.texts.items()
+        }
+        name, category = texts["product"], texts["category"]
+        if not texts["price"] and lone_text(record.cells) == name:
+            return PriceRow(name, category, 0, None), [f"{quoted(name)} has no price; {HEADING_HINT}"]
+        if (width_error := self.sheet.misfit(record.cells)) is not None:
+            hint = " (quote prices that contain a comma, or use semicolons)" if self.sheet.source.bare_commas else ""
+            problems.append(width_error + hint)
+        if not 1 <= len(name) <= PRODUCT_NAME_CHARS_MAX or not name.isprintable():
+            problems.append(f"a product's name must have 1 to {PRODUCT_NAME_CHARS_MAX} characters, not {quoted(name)}")
+        if len(category) > PRODUCT_NAME_CHARS_MAX:
+            problems.append(f"a category may have at most {PRODUCT_NAME_CHARS_MAX} characters")
+        if not texts["price"]:
+            problems.append(f"{quoted(name)} has no price")
+        price_minor, staff_minor = (self._amount(texts.get(key, ""), record, problems) for key in ("price", "staff"))
+        if staff_minor is not None and price_minor is not None and staff_minor > price_minor:
+            problems.append(f"the staff price exceeds the regular price: {texts['staff']}")
+        rate, away = (
+            vat.parse_rate(texts.get(column, ""), problems, is_fraction=column in self.fraction_columns)
+            for column in vat.RATE_COLUMNS
+        )
+        hours = tuple(
+            (*span, amount)
+            for index, span in self.hours.items()
+            if (amount := self._amount(plain_name(cell_at(record.cells, index)), record, problems)) is not None
+        )
+        bars = tuple(filter(None, (bar.strip() for bar in re.split(r"[,\r\n]", texts.get("bars", "")))))
+        away = None if away == rate else away
+        deposit = texts.get("deposit", "")
+        return PriceRow(name, category, price_minor or 0, rate, away, deposit, staff_minor, hours, bars), problems
+
+    def _amount(self, text: str, record: Record, problems: list[str]) -> int | None:
+        if is_blank(text):
+            return None
+        try:
+            amount = parse_amount(text, self.currency)
+        except BadAmount as error:
+            problems.append(str(error))
+            return None
+        if is_unusual_amount(text):
+            self.note(f"{text!r} in {self.sheet.place(record.line)} is read as {self.currency.format(amount)}.")
+        return amount
 
 
 # --- Deposits ---------------------------------------------------------------------------------------------------
 
 
 def _with_deposits(
-    rows: Sequence[PriceRow], lines: Mapping[str, int], currency: Currency, problems: list[str]
+    rows: Sequence[PriceRow], places: Mapping[str, str], currency: Currency, problems: list[str]
 ) -> list[PriceRow]:
     """Resolve each deposit to a product name, generating products for deposits given as amounts."""
     names = {product.name.casefold(): product.name for product in rows}
@@ -170,10 +211,11 @@ def _with_deposits(
     for product in rows:
         if product.deposit and product.deposit.casefold() not in names and product.deposit not in amounts:
             try:
-                amounts[product.deposit] = currency.parse(product.deposit)
+                is_none = parse_flag(product.deposit) is False
+                amounts[product.deposit] = 0 if is_none else parse_amount(product.deposit, currency)
             except BadAmount:
-                line = lines[product.name.casefold()]
-                problems.append(f"line {line}: the deposit {product.deposit!r} is neither an amount nor a product")
+                place = places[product.name.casefold()]
+                problems.append(f"{place}: the deposit {quoted(product.deposit)} is neither an amount nor a product")
                 amounts[product.deposit] = 0
     distinct = sorted({amount for amount in amounts.values() if amount})
     named = {

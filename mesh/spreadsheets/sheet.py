@@ -1,40 +1,31 @@
-"""A tolerant reader for CSV files exported from spreadsheets.
-
-Accepts commas, semicolons or tabs, in UTF-8 or in UTF-16 with a byte order mark. Ignores titles above the header,
-unknown columns and empty rows.
-"""
+"""The table reader for all lists: finds the header row in a CSV file or workbook, and the columns in it."""
 
 from __future__ import annotations
 
-import csv
 import difflib
-import io
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
-from typing import Final, TypeAlias
+import re
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
 
 from mesh.core.device_name import plain_name
-from mesh.core.text import decode_text
-from mesh.errors import LocalError
+from mesh.spreadsheets.columns import match_columns
+from mesh.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
+from mesh.spreadsheets.encoding import decode_list, repair_accents
+from mesh.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, ignore_note, quoted
+from mesh.spreadsheets.workbook import is_workbook, read_workbook
 
-_SEPARATORS: Final = ",;\t"
-_SHOWN_MAX: Final = 20
-_LINES_ABOVE_MAX: Final = 20
-"""Rows allowed above the header, for titles, dates and `sep=;`."""
+__all__ = ["BadSheet", "Note", "Sheet", "find_table", "format_problems", "ignore_note", "read_sheet"]
+
+PROBLEMS_SHOWN_MAX: Final = 20
+_ROWS_ABOVE_MAX: Final = 20
+"""Non-empty rows allowed above the header, for titles and dates."""
+_HEADINGS_MAX: Final = 256
+"""Cells of a row that are looked at to decide whether it is the header."""
+_ROWS_PER_ENTRY_MAX: Final = 4
 _MISSPELT: Final = 0.75
 """Similarity from which an unknown heading is reported as a typo: `zoen` for `zone`, but not `phone`."""
-
-
-Note: TypeAlias = Callable[[str], None]
-"""Receives one complete sentence for each thing that a parser assumed or did not use."""
-
-
-def ignore_note(sentence: str) -> None:
-    """Discard a note."""
-
-
-class BadSheet(LocalError):
-    """The file cannot be decoded, or its header is invalid."""
+_NUMBER: Final = re.compile(r"[0-9]+(?:[.,][0-9]+)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,96 +36,228 @@ class Sheet:
     header: int
     """The header's line number."""
     width: int
-    rows: list[tuple[int, list[str]]]
+    rows: list[Row]
     names: tuple[str, ...] = ()
-    """All normalised headings, including unknown ones."""
+    """All headings in lower case, including unknown and empty ones."""
+    headings: tuple[str, ...] = ()
+    """All headings as the file has them."""
+    source: Grid = field(default_factory=lambda: Grid([]))
 
     def texts(self, cells: Sequence[str]) -> dict[str, str]:
         """Return a row's normalised cells by column name."""
-        return {name: plain_name(cells[index]) if index < len(cells) else "" for name, index in self.columns.items()}
+        return {name: _plain(cell_at(cells, index)) for name, index in self.columns.items()}
 
     def misfit(self, cells: list[str]) -> str | None:
         """Return an error message if the row has too few or too many cells, otherwise None."""
         filled = len(_trimmed(cells))
-        if filled <= self.width <= len(cells):
+        if filled <= max(self.width, len(self.names)) and self.width <= len(cells):
             return None
-        return f"expected {self.width} cells as in line {self.header}, found {max(filled, min(len(cells), self.width))}"
+        found = max(filled, min(len(cells), self.width))
+        return f"expected {self.width} cells as in {self.place(self.header)}, found {found}"
 
+    def place(self, line: int) -> str:
+        """Return how a message refers to a row."""
+        return self.source.place(line)
 
-@dataclass(frozen=True, slots=True)
-class _Table:
-    """The file split by one separator. Row `header` has the most known headings, and `named` is their number."""
+    def places(self, lines: Sequence[int]) -> str:
+        """Return how a message refers to several rows, truncating a long list."""
+        more = len(lines) - PROBLEMS_SHOWN_MAX
+        return ", ".join(map(self.place, lines[:PROBLEMS_SHOWN_MAX])) + (f" and {more} more" if more > 0 else "")
 
-    rows: list[tuple[int, list[str]]]
-    header: int
-    named: int
+    def check_length(self, entries_max: int, entries: str) -> None:
+        """Raise `BadSheet` if there are so many rows that not even skipped ones could explain them."""
+        if len(self.rows) > entries_max * _ROWS_PER_ENTRY_MAX:
+            raise BadSheet(f"the list has {len(self.rows)} rows; the limit is {entries_max} {entries}")
+
+    def is_synonym(self, column: str) -> bool:
+        """Return True if the file has the column, but under another heading."""
+        return column in self.columns and self.names[self.columns[column]] != column
+
+    def without(self, *columns: str) -> Sheet:
+        """Return a copy in which these columns are unused."""
+        return replace(self, columns={name: index for name, index in self.columns.items() if name not in columns})
+
+    def note_columns(self, note: Note, also_used: Collection[int] = ()) -> None:
+        """Report the synonyms, and every column that is neither known nor in `also_used`."""
+        renamed = [
+            f"{quoted(self.headings[index])} as {column!r}"
+            for column, index in self.columns.items()
+            if self.is_synonym(column)
+        ]
+        if renamed:
+            note(f"{'Columns are' if len(renamed) > 1 else 'One column is'} read by synonym: {', '.join(renamed)}.")
+        unused = [
+            quoted(heading) if heading else f"{index + 1} (no heading)"
+            for index, heading in enumerate(self.headings)
+            if index not in also_used
+            and index not in self.columns.values()
+            and (heading or any(cell_at(cells, index) for _, cells in self.rows))
+        ]
+        if unused:
+            note(f"Columns {', '.join(unused)} are not used." if unused[1:] else f"Column {unused[0]} is not used.")
 
 
 def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str], *, note: Note = ignore_note) -> Sheet:
-    """Read a list with these columns, or raise :class:`BadSheet`."""
-    try:
-        text = decode_text(data)
-    except UnicodeDecodeError as error:
-        raise BadSheet("the list is not UTF-8 text: save it as 'CSV UTF-8' in the spreadsheet") from error
-    table = _table(text, frozenset(known))
-    index, header = table.rows[table.header]
-    rows = [(line, cells) for line, cells in table.rows[table.header + 1 :] if _trimmed(cells)]
-    columns = _columns(index, header, known, required)
-    for position, heading in enumerate(header):
-        if heading.strip() and position not in columns.values():
-            note(f"Column {plain_name(heading)!r} is not used.")
-    return Sheet(columns, index, len(_trimmed(header)), rows, tuple(map(_column, header)))
+    """Read a list with these columns and report the unused ones, or raise :class:`BadSheet`."""
+    sheet = find_table(data, known, required, note)
+    sheet.note_columns(note)
+    return sheet
+
+
+def find_table(
+    data: bytes, known: Sequence[str], required: Sequence[str], note: Note, auxiliary: Sequence[str] = ()
+) -> Sheet:
+    """Like :func:`read_sheet`, but leave :meth:`Sheet.note_columns` to the caller.
+
+    `auxiliary` columns occur only in other systems' exports. They are matched, but not checked for typos or ties.
+    """
+    search = _HeaderSearch(known, required, auxiliary)
+    if is_workbook(data):
+        grid = _pick_worksheet(read_workbook(data, note), search, note)
+    else:
+        grid = _split_text(decode_list(data, note), search, note)
+    if not grid.rows:
+        raise BadSheet(format_problems([f"{grid.place(1)}: missing column {name!r}" for name in required or known[:1]]))
+    position = search.position(grid)
+    line, cells = grid.rows[position]
+    headings = tuple(" ".join(_plain(cell).split()) for cell in cells)
+    names = tuple(heading.lower() for heading in headings)
+    below = grid.rows[position + 1 :]
+    sheet = Sheet({}, line, len(_trimmed(cells)), [row for row in below if row[1] != cells], names, headings, grid)
+    sheet = replace(sheet, columns=search.columns(sheet, note))
+    if position:
+        note(f"Text above the header is not used: {sheet.places([line for line, _ in grid.rows[:position]])}.")
+    if repeats := [line for line, other in below if other == cells]:
+        note(f"Repetitions of the header are skipped: {sheet.places(repeats)}.")
+    return sheet
 
 
 def format_problems(problems: Sequence[str]) -> str:
     """Join error messages, truncating a long list."""
-    more = len(problems) - _SHOWN_MAX
-    return "; ".join(problems[:_SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
+    more = len(problems) - PROBLEMS_SHOWN_MAX
+    return "; ".join(problems[:PROBLEMS_SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
 
 
-def _table(text: str, known: frozenset[str]) -> _Table:
-    """Split the text with the separator that yields the most known headings."""
-    tables: list[_Table] = []
-    first_error: csv.Error | None = None
-
-    def count_known(cells: Iterable[str]) -> int:
-        return len({_column(cell) for cell in cells} & known)
-
-    for separator in _SEPARATORS:
-        try:
-            reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True)
-            rows = [(reader.line_num, cells) for cells in reader] or [(1, [])]
-        except csv.Error as error:
-            first_error = first_error or error
-            continue
-        header = max(range(min(len(rows), _LINES_ABOVE_MAX + 1)), key=lambda index: count_known(rows[index][1]))
-        tables.append(_Table(rows, header, count_known(rows[header][1])))
-    best = max(tables, key=lambda table: table.named, default=None)
-    if best is None or (first_error is not None and best.named == 0):
-        raise BadSheet(f"the list cannot be read as CSV ({first_error}): check the quotation marks") from first_error
-    return best
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """Return a "did you mean" hint for the closest known word, ignoring case."""
+    folded = {name.casefold(): name for name in known}
+    close = difflib.get_close_matches(word[:100].casefold(), list(folded), n=1) if folded else []
+    return f" (did you mean {folded[close[0]]!r}?)" if close else ""
 
 
-def _column(cell: str) -> str:
-    return plain_name(cell).lower()
+@dataclass(frozen=True, slots=True)
+class _HeaderSearch:
+    """The columns of one kind of list."""
+
+    known: Sequence[str]
+    required: Sequence[str]
+    auxiliary: Sequence[str]
+
+    def position(self, grid: Grid) -> int:
+        """Return the index of the row that is most like the header."""
+        scores = [self._score(cells) for _, cells in grid.rows[: _ROWS_ABOVE_MAX + 1]]
+        return scores.index(max(scores))
+
+    def score(self, grid: Grid) -> tuple[int, int, int]:
+        """Return the score of the row that is most like the header."""
+        return max((self._score(cells) for _, cells in grid.rows[: _ROWS_ABOVE_MAX + 1]), default=(0, 0, 0))
+
+    def _score(self, cells: Sequence[str]) -> tuple[int, int, int]:
+        """Count a row's required columns, its known columns, and those under their own names."""
+        names = [_plain(cell[:100]).lower() for cell in _trimmed(cells) if cell][:_HEADINGS_MAX]
+        found = match_columns(names, [*self.known, *self.auxiliary])
+        required, exact = sum(name in found for name in self.required), sum(name in names for name in self.known)
+        # A row of data can contain a synonym, such as the tax name "VAT" or the job title "Cashier".
+        if any(map(_NUMBER.fullmatch, names)) and required < 2 and not set(self.required or self.known[:1]) <= {*names}:
+            return 0, 0, 0
+        return required, len(found), exact
+
+    def columns(self, sheet: Sheet, note: Note) -> dict[str, int]:
+        """Return the indexes of known columns. Raises `BadSheet` for missing, ambiguous or misspelt headings."""
+        place = sheet.place(sheet.header)
+        found = match_columns(sheet.names, [*self.known, *self.auxiliary])
+        missing = [name for name in self.known if name not in found]
+        matched = {index for indexes in found.values() for index in indexes}
+        problems = [
+            f"unknown column {name!r} (did you mean {close[0]!r}?)"
+            for index, name in enumerate(sheet.names)
+            if index not in matched
+            and (alike := [column for column in missing if abs(len(column) - len(name)) <= 2])
+            and (close := difflib.get_close_matches(name, alike, n=1, cutoff=_MISSPELT))
+        ]
+        if not problems and self.score(sheet.source) == (0, 0, 0):
+            example = self.required or self.known
+            raise BadSheet(
+                f"{place}: missing column {example[0]!r}: begin the list with the header row {';'.join(example)} and "
+                "put a semicolon between the cells of each row"
+            )
+        for name in self.known:
+            if len(indexes := found.get(name, [])) > 1:
+                rivals = " and ".join(quoted(sheet.headings[index]) for index in indexes[:2])
+                problems.append(
+                    f"duplicate column {name!r}" + ("" if name in sheet.names else f" ({rivals}): keep one")
+                )
+        problems += [f"missing column {name!r}" for name in self.required if name in missing]
+        columns = {name: indexes[0] for name, indexes in found.items() if len(indexes) == 1}
+        if problems:
+            if matched:
+                replace(sheet, columns=columns).note_columns(note, matched)
+            raise BadSheet(format_problems([f"{place}: {problem}" for problem in problems]))
+        return columns
 
 
-def _trimmed(cells: list[str]) -> list[str]:
+def _split_text(text: str, search: _HeaderSearch, note: Note) -> Grid:
+    """Split CSV text with the separator that yields the best header."""
+    text = repair_accents(text, note)
+    samples = sample_grids(text)
+    return read_csv(text, max(samples, key=lambda separator: search.score(samples[separator])))
+
+
+def _pick_worksheet(grids: Sequence[Grid], search: _HeaderSearch, note: Note) -> Grid:
+    """Return the first worksheet that has the list's columns, and report the others."""
+    if not grids:
+        raise BadSheet("the workbook has no visible sheet with any content")
+    # Two known columns identify the list. More of them do not make a later sheet the better choice.
+    ranks = [(required, min(known, 2)) for required, known, _ in map(search.score, grids)]
+    chosen = grids[ranks.index(max(ranks))]
+    for grid, rank in zip(grids, ranks, strict=True):
+        if grid is not chosen:
+            alike = ", although it has the same kind of columns" if rank == max(ranks) > (0, 0) else ""
+            note(f"Sheet {quoted(grid.name)} is not used{alike}: only sheet {quoted(chosen.name)} is read.")
+    if search.score(chosen)[1] < 2 and (joined := _rejoin(chosen, search, note)) is not None:
+        return joined
+    return chosen
+
+
+def _rejoin(grid: Grid, search: _HeaderSearch, note: Note) -> Grid | None:
+    """Recover a CSV file that a spreadsheet opened with the wrong separator and saved as a workbook.
+
+    The header is then a single cell, and the rows are either single cells too, or split at their decimal commas.
+    """
+    rows = {line: _trimmed(cells) for line, cells in grid.rows}
+    text = "\n".join(",".join(rows.get(line, ())).replace("\n", " ") for line in range(1, max(rows) + 1))
+    samples = sample_grids(text)
+    separator = max(SEPARATORS, key=lambda separator: search.score(samples[separator]))
+    if search.score(samples[separator])[1] < 2:
+        return None
+    for line, cells in rows.items():
+        # The spreadsheet has turned the cents of both 6,5 and 6,05 into the number 5.
+        if any(re.fullmatch("[1-9]", cell) for cell in cells[1:]):
+            raise BadSheet(
+                f"{grid.place(line)}: the spreadsheet split a number at its comma, because it opened a CSV file with "
+                "the wrong separator: use the CSV file itself"
+            )
+    note(f"The sheet holds CSV text that was not split into columns; it is split at each {separator!r}.")
+    return replace(read_csv(repair_accents(text, note), separator), unit="row", spreadsheet_rows={})
+
+
+def _plain(cell: str) -> str:
+    return cell.strip() if cell.isascii() else plain_name(cell)
+
+
+def _trimmed(cells: Iterable[str]) -> list[str]:
     """Drop trailing empty cells. Spreadsheets pad every row to the widest one."""
-    filled = [index for index, cell in enumerate(cells) if cell.strip()]
-    return cells[: filled[-1] + 1] if filled else []
-
-
-def _columns(line: int, header: list[str], known: Sequence[str], required: Sequence[str]) -> dict[str, int]:
-    """Return the indexes of known columns. Raises `BadSheet` for missing, duplicate or misspelt headings."""
-    names = [_column(cell) for cell in header]
-    missing = [name for name in known if name not in names]
-    problems = [
-        f"unknown column {name!r} (did you mean {close[0]!r}?)"
-        for name in names
-        if name not in known and (close := difflib.get_close_matches(name, missing, n=1, cutoff=_MISSPELT))
-    ] + [f"duplicate column {name!r}" for name in known if names.count(name) > 1]
-    problems += [f"missing column {name!r}" for name in required if name in missing]
-    if problems:
-        raise BadSheet(format_problems([f"line {line}: {problem}" for problem in problems]))
-    return {name: names.index(name) for name in known if name in names}
+    kept = list(cells)
+    while kept and not kept[-1].strip():
+        kept.pop()
+    return kept

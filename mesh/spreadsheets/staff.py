@@ -1,20 +1,30 @@
-"""Parser for staff.csv, the list of cashiers.
+"""Parser for the list of cashiers.
 
 The columns are `name` and optionally `pin`. Short PINs are zero-padded, because spreadsheets drop leading zeros.
 """
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
-from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
+from mesh.spreadsheets.columns import words_of
+from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
+from mesh.spreadsheets.sections import SkippedRows, is_decorated, lines_after_gap, lone_text, total_subject
+from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 
 COLUMNS: Final = ("name", "pin")
 PIN_DIGITS_MIN: Final = 4
 PIN_DIGITS_MAX: Final = 8
+
+_NAME_PARTS: Final = ("first name", "last name")
+_GROUP_WORDS: Final = re.compile(r"(?:team|crew|shift|schicht)\b|\b(?:equipe|staff|cashiers|volunteers|helfer)\b")
+_PIN: Final = re.compile(r"'?([0-9]+)(?:[.,]00?)?")
+"""Digits, perhaps with a spreadsheet's mark for text or with empty decimals."""
 
 
 class BadStaffList(LocalError):
@@ -32,25 +42,39 @@ class StaffRow:
 def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
     """Return the cashiers in file order, or raise :class:`BadStaffList`."""
     try:
-        sheet = read_sheet(data, COLUMNS, COLUMNS[:1], note=note)
+        sheet = _find_list(data, note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
+    sheet.note_columns(note)
     problems: list[str] = []
     rows: list[StaffRow] = []
     lines: dict[str, int] = {}
-    for line, cells in sheet.rows:
-        texts = sheet.texts(cells)
-        pin = texts.get("pin", "")
-        person = StaffRow(texts["name"], pin.zfill(PIN_DIGITS_MIN) if pin else "")
-        if not 1 <= len(person.name) <= NAME_CHARS_MAX or not person.name.isprintable():
-            problems.append(f"line {line}: a name must have 1 to {NAME_CHARS_MAX} characters, not {person.name!r}")
-        if person.pin and not (person.pin.isascii() and person.pin.isdecimal() and len(person.pin) <= PIN_DIGITS_MAX):
-            problems.append(f"line {line}: a PIN must have {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {pin!r}")
-        for key in filter(None, (f"name {person.name.casefold()}", person.pin and f"PIN {person.pin}")):
+    padded: list[int] = []
+    overlong: list[int] = []
+    for line, cells, name in _people(sheet, note):
+        place, pin = sheet.place(line), sheet.texts(cells).get("pin", "")
+        digits = _PIN.fullmatch(pin)
+        person = StaffRow(name, digits[1].zfill(PIN_DIGITS_MIN) if digits else "")
+        if digits and digits[1] != person.pin:
+            padded.append(line)
+        if any(map(str.strip, cells[len(sheet.names) :])):
+            if "pin" in sheet.columns:
+                overlong.append(line)
+            else:
+                problems.append(f"{place}: {sheet.misfit(cells)} (quote names that contain a comma)")
+        if not 1 <= len(name) <= NAME_CHARS_MAX or not name.isprintable():
+            problems.append(f"{place}: a name must have 1 to {NAME_CHARS_MAX} characters, not {quoted(name)}")
+        if pin and not 0 < len(person.pin) <= PIN_DIGITS_MAX:
+            problems.append(f"{place}: a PIN must have {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {quoted(pin)}")
+        for key in filter(None, (f"name {name.casefold()}", person.pin and f"PIN {person.pin}")):
             first = lines.setdefault(key, line)
             if first != line:
-                problems.append(f"line {line}: the {key.split()[0]} duplicates line {first}")
+                problems.append(f"{place}: the {key.split()[0]} duplicates {sheet.place(first)}")
         rows.append(person)
+    if padded:
+        note(f"A short PIN gets leading zeros, which spreadsheets drop: {sheet.places(padded)}.")
+    if overlong:
+        note(f"Cells beyond the last column are not used: {sheet.places(overlong)}.")
     if not rows:
         problems.append("the list has no staff")
     if len(rows) > STAFF_MAX:
@@ -58,6 +82,56 @@ def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
     if problems:
         raise _list_error(format_problems(problems))
     return rows
+
+
+def _find_list(data: bytes, note: Note) -> Sheet:
+    """Find the table, whose names are either in one column or split into first and last names."""
+    sheet = find_table(data, COLUMNS, (), note, _NAME_PARTS)
+    sheet.check_length(STAFF_MAX, "people")
+    if sheet.columns.keys().isdisjoint(("name", *_NAME_PARTS)):
+        sheet.note_columns(note)
+        raise BadSheet(f"{sheet.place(sheet.header)}: missing column 'name'")
+    if "name" not in sheet.columns:
+        return sheet
+    # Beside `Vorname` or `Prénom`, the column `Name` or `Nom` is the last name. Otherwise it is the whole name.
+    is_last_name = "first name" in sheet.columns and "last name" not in sheet.columns
+    rows = (sheet.texts(cells) for _, cells in sheet.rows)
+    if is_last_name and not any(row["first name"] and row["first name"] in row["name"].split() for row in rows):
+        return sheet
+    return sheet.without(*_NAME_PARTS)
+
+
+def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
+    """Return the line, cells and full name of each row that is neither a heading nor a total."""
+    people = []
+    headings, skipped = _find_headings(sheet), SkippedRows(sheet)
+    for line, cells in sheet.rows:
+        texts = sheet.texts(cells)
+        name = " ".join(filter(None, (texts.get(column) for column in ("first name", "name", "last name"))))
+        subject = total_subject(name)
+        if line in headings:
+            skipped.add("as a heading", line, name)
+        elif subject is not None and (not subject or subject[0].isdigit() or _GROUP_WORDS.search(subject)):
+            skipped.add("as a total", line)
+        else:
+            people.append((line, cells, name))
+    skipped.report(note)
+    return people
+
+
+def _find_headings(sheet: Sheet) -> set[int]:
+    """Return the lines that name a group. A name alone is normally a cashier without a PIN, so this needs evidence."""
+    headings: set[int] = set()
+    after_gap = lines_after_gap(sheet)
+    for (line, cells), (_, below) in pairwise(sheet.rows):
+        text, first = lone_text(cells), sheet.rows[0][0]
+        if not text or text.isdigit():
+            continue
+        is_labelled = is_decorated(text) or _GROUP_WORDS.search(words_of(text)) or not any(sheet.texts(cells).values())
+        stands_out = text.isupper() and len(text) > 2 and not "".join(below).isupper() and lone_text(below) is None
+        if is_labelled or (stands_out and (line == first or first in headings or line in after_gap)):
+            headings.add(line)
+    return headings
 
 
 def _list_error(problems: str) -> BadStaffList:

@@ -1,22 +1,23 @@
-"""Parser for stock.csv, a list of deliveries.
+"""Parser for a list of deliveries.
 
-The columns are `bar`, `product` and `number`. A negative quantity removes stock; zero or an empty cell is ignored.
+The columns are `bar`, `product` and `number`. A negative quantity removes stock; zero or an empty cell is ignored. An
+empty `bar` repeats the one above it.
 """
 
 from __future__ import annotations
 
-import difflib
-import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from mesh.core.device_name import check_device_name, same_device_name
+from mesh.core.device_name import check_device_name, folded_name
 from mesh.errors import LocalError
 from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
-from mesh.spreadsheets.sheet import BadSheet, Note, format_problems, ignore_note, read_sheet
+from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
+from mesh.spreadsheets.sections import SkippedRows, lone_text, total_subject, undecorated
+from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, read_sheet, suggestion
+from mesh.spreadsheets.values import DASHES, is_ambiguous, is_blank, parse_number
 
 COLUMNS: Final = ("bar", "product", "number")
-_NUMBER: Final = re.compile(r"([+\-\u2212]?)\s*([0-9]{1,9})")
 
 
 class BadStock(LocalError):
@@ -35,45 +36,97 @@ def read_stock(
     except BadSheet as error:
         raise _list_error(str(error)) from error
     numbers = {name.casefold(): number for name, number in products.items()}
+    spellings = {folded_name(bar): bar for bar in reversed(bars)}
     problems: list[str] = []
     quantities: dict[tuple[str, int], int] = {}
     lines: dict[tuple[str, int], int] = {}
-    for line, cells in sheet.rows:
-        texts = sheet.texts(cells)
-        bar = next((name for name in (*bars, *(bar for bar, _ in lines)) if same_device_name(name, texts["bar"])), "")
-        bar = bar or texts["bar"]
-        product, problem = numbers.get(texts["product"].casefold(), 0), sheet.misfit(cells)
-        number = _number(texts["number"])
-        if problem is None:
-            problem = check_device_name(bar) or (None if product else _unknown(texts["product"], products))
-        if problem is None and number is None:
-            problem = f"{texts['number']!r} is no whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
-        if problem is None and lines.setdefault((bar, product), line) != line:
-            problem = f"{texts['product']} for {bar} duplicates line {lines[bar, product]}: combine them"
+    for line, cells, texts in _delivery_rows(sheet, numbers, spellings, note):
+        bar = spellings.setdefault(folded_name(texts["bar"]), texts["bar"])
+        product, number = numbers.get(texts["product"].casefold()), _parse_quantity(texts["number"])
+        problem = sheet.misfit(cells) or check_device_name(bar) or _split_thousands(sheet, cells)
         if problem is not None:
-            problems.append(f"line {line}: {problem}")
+            problems.append(f"{sheet.place(line)}: {problem}")
+        elif product is None:
+            hint = suggestion(texts["product"], products if len(problems) < PROBLEMS_SHOWN_MAX else ())
+            problems.append(f"{sheet.place(line)}: {quoted(texts['product'])} is not on the price list{hint}")
+        elif number is None:
+            problems.append(f"{sheet.place(line)}: {_quantity_error(texts['number'])}")
+        elif (first := lines.setdefault((bar, product), line)) != line:
+            problems.append(
+                f"{sheet.place(line)}: {texts['product']} for {bar} duplicates {sheet.place(first)}: combine them"
+            )
         elif number:
             quantities[bar, product] = number
     if not problems and not quantities:
         problems.append("the list has no quantities")
-    if len(quantities) > STOCK_ROWS_MAX:
-        problems.insert(0, f"the list has {len(quantities)} lines; the limit is {STOCK_ROWS_MAX}, so split it")
     if problems:
         raise _list_error(format_problems(problems))
     return quantities
 
 
-def _number(text: str) -> int | None:
-    """Parse a signed quantity. Return None if it is malformed or too large."""
-    match = _NUMBER.fullmatch(text or "0")
-    if match is None or int(match[2]) > STOCK_NUMBER_MAX:
+def _delivery_rows(
+    sheet: Sheet, products: Mapping[str, int], bars: Mapping[str, str], note: Note
+) -> list[tuple[int, list[str], dict[str, str]]]:
+    """Return each row's line, cells and texts, without headings and totals, and with empty bars filled in."""
+    rows, skipped = [], SkippedRows(sheet)
+    repeated: list[int] = []
+    bar_above, quantity_count = "", 0
+    for line, cells in sheet.rows:
+        texts = sheet.texts(cells)
+        label = texts["product"] or texts["bar"]
+        is_product = texts["product"].casefold() in products
+        if not is_product and (total_subject(label) is not None or total_subject(texts["bar"]) == ""):
+            skipped.add("as a total", line, label)
+        elif not is_product and not texts["number"] and (heading := lone_text(cells)) is not None:
+            skipped.add("as a heading", line, heading)
+            # A heading that names a bar applies to the rows below it. Another text in that column ends the bar above.
+            bar_above = bars.get(folded_name(undecorated(heading)), "" if texts["bar"] else bar_above)
+        elif is_product and total_subject(texts["bar"]) == "" and folded_name(texts["bar"]) not in bars:
+            skipped.add("as a total", line, label)
+        else:
+            if bar_above and not texts["bar"]:
+                repeated.append(line)
+            bar_above = texts["bar"] = texts["bar"] or bar_above
+            if is_blank(texts["number"]):
+                skipped.add("for lack of a number", line, label)
+            quantity_count += _parse_quantity(texts["number"]) != 0
+            if quantity_count > STOCK_ROWS_MAX:
+                raise _list_error(f"the list has {len(sheet.rows)} lines; the limit is {STOCK_ROWS_MAX}, so split it")
+            rows.append((line, cells, texts))
+    skipped.report(note)
+    if repeated:
+        note(f"An empty bar repeats the one above it, as with merged cells: {sheet.places(repeated)}.")
+    return rows
+
+
+def _parse_quantity(text: str) -> int | None:
+    """Parse a signed quantity. Return None if it is malformed, ambiguous or too large."""
+    if is_blank(text):
+        return 0
+    digits = text.lstrip(f"+{DASHES}")
+    number = parse_number(digits.lstrip()) if len(text) - len(digits) <= 1 else None
+    if number is None or number > STOCK_NUMBER_MAX or number % 1:
         return None
-    return int(match[2]) if match[1] in {"", "+"} else -int(match[2])
+    return -int(number) if text[0] in DASHES else int(number)
 
 
-def _unknown(name: str, products: Mapping[str, int]) -> str:
-    close = difflib.get_close_matches(name, products, n=1)
-    return f"{name!r} is not on the price list" + (f" (did you mean {close[0]!r}?)" if close else "")
+def _quantity_error(text: str) -> str:
+    if is_ambiguous(text.lstrip(f"+{DASHES} ")):
+        return f"{text!r} may be thousands or decimals: write a whole number without a separator, like 1000"
+    return f"{quoted(text)} is no whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
+
+
+def _split_thousands(sheet: Sheet, cells: Sequence[str]) -> str | None:
+    """Return an error message if the comma of a number like `1,000` has moved its end to the next column."""
+    index = sheet.columns["number"]
+    number, rest = cell_at(cells, index), cell_at(cells, index + 1)
+    if (
+        sheet.source.bare_commas
+        and is_ambiguous(f"{number},{rest}")
+        and (rest == "000" or not cell_at(sheet.names, index + 1))
+    ):
+        return f"'{number},{rest}' looks like one number, but its comma separates two columns: write {number}{rest}"
+    return None
 
 
 def _list_error(problems: str) -> BadStock:

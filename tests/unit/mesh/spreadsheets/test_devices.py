@@ -153,8 +153,7 @@ def test_short_row_reports_each_problem():
 def test_confusable_names_report_both_lines():
     assert error_for("name,roles\nBar A,reader\nBar B,reader\n\nbar a,till\nBAR A,till\n") == (
         "line 5: 'bar a' could be confused with 'Bar A' in line 2; "
-        "line 6: 'BAR A' could be confused with 'Bar A' in line 2; "
-        "line 6: 'BAR A' could be confused with 'bar a' in line 5" + AGAIN
+        "line 6: 'BAR A' could be confused with 'Bar A' in line 2" + AGAIN
     )
 
 
@@ -164,13 +163,13 @@ def test_two_lines_without_a_name_are_not_confused_with_each_other():
 
 def test_line_numbers_count_multiline_cells():
     assert error_for('name,roles\n"Bar\nA",reader\nBar B,\n').endswith(
-        "line 4: no role: a device needs at least one" + AGAIN
+        "row 3 (line 4): no role: a device needs at least one" + AGAIN
     )
 
 
 def test_line_break_inside_a_name_is_shown_as_it_stands_in_the_file():
     assert error_for('name,roles\r\n"Bar\r\nA",reader\r\n').startswith(
-        "line 3: 'Bar\\r\\nA': a device's name must be printable"
+        "line 2: 'Bar\\r\\nA': a device's name must be printable"
     )
 
 
@@ -200,7 +199,6 @@ def test_error_list_is_truncated():
 
 
 def test_device_limit():
-    # Devices without a name: it costs too long here to compare a thousand names with each other.
     def nameless(count):
         return error_for("name,roles\n" + ",reader\n" * count)
 
@@ -215,8 +213,8 @@ def test_device_limit():
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (b"name,roles\nCaf\xe9,reader\n", "not UTF-8 text: save it as 'CSV UTF-8'"),
-        (b"PK\x03\x04\x14\x00\x06\x00\xb5", "not UTF-8 text"),
+        ("name,roles\nКафе,reader\n".encode("cp1251"), "not UTF-8 text: save it as 'CSV UTF-8'"),
+        (b"PK\x03\x04\x14\x00\x06\x00\xb5", "the workbook is damaged"),
         (b'name,roles\n"Bar A,reader\n', "check the quotation marks"),
         (b'name,roles\n"Bar A"x,reader\n', "cannot be read as CSV"),
     ],

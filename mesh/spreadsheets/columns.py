@@ -1,0 +1,130 @@
+"""The table of column synonyms, and the matching of a header row against it."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from typing import Final
+
+from mesh.core.currency import CURRENCY_SYMBOLS
+
+SYNONYMS: Final = {
+    # Price lists and deliveries
+    "product": """product name, item name, article name, menu item, name, title, artikelname, produktname,
+        artikelbezeichnung, produktbezeichnung, bezeichnung, nom du produit, nom de l'article, désignation, libellé,
+        nom, products, item, items, article, artikel, produkt, produit, ware, producto, nombre, artículo, prodotto,
+        articolo, nome, naam, drink, dish, getränk, speise, boisson, plat, description, beschreibung""",
+    "price": """gross price, price gross, bruttopreis, preis brutto, vk brutto, verkaufspreis brutto, prix ttc,
+        prix de vente ttc, prix unitaire ttc, tarif ttc, sales price, selling price, sell price, retail price,
+        regular price, default price, variant price, base price, item price, product price, menu price, unit price,
+        list price, standard price, normal price, prices, preis, verkaufspreis, vk, vk preis, einzelpreis, stückpreis,
+        standardpreis, preise, prix, prix de vente, prix unitaire, prix public, tarif, precio, prezzo, prijs, preço,
+        pris, cena, sale price, brutto, ttc, amount, betrag, montant""",
+    "vat": """vat rate, tax rate, tax rates, tax percentage, vat percentage, sales tax, customer taxes, sales taxes,
+        mwst, mwst satz, mehrwertsteuer, mehrwertsteuersatz, ust, ust satz, umsatzsteuer, steuersatz, tva, taux de tva,
+        iva, btw, moms, gst, tax value, tax, taxes, steuer, taxe, tax name""",
+    "vat away": """vat takeaway, takeaway vat, takeaway vat rate, takeaway tax rate, takeaway tax, vat to go,
+        mwst außer haus, ust außer haus, steuersatz außer haus, mwst to go, mwst zum mitnehmen, tva à emporter""",
+    "category": """category name, product category, item category, reporting category, categories, menu group,
+        product group, sales category, kategorie, warengruppe, produktgruppe, artikelgruppe, catégorie, famille, rayon,
+        categoría, categorie, group, gruppe, groupe, section, rubrik, rubrique, accounting group, department,
+        subcategory""",
+    "deposit": """deposits, cup deposit, bottle deposit, pfand, becherpfand, flaschenpfand, depot, consigne, caution,
+        statiegeld""",
+    "staff": """staff price, price staff, crew price, price crew, employee price, personalpreis, preis personal,
+        mitarbeiterpreis, preis mitarbeiter, helferpreis, prix personnel, prix du personnel, prix staff, prix bénévole,
+        prix bénévoles, tarif personnel, tarif bénévole, crew, personal, mitarbeiter, personnel""",
+    "bars": "bar, sold at, registers, points of sale, verkaufsstellen, theken, stände, points de vente, buvettes",
+    "bar": """bar name, bars, device, register, stall, stand, outlet, location, point of sale, theke, kasse,
+        verkaufsstelle, standort, buvette, caisse, point de vente""",
+    "number": """quantity, qty, count, units, pieces, delivered, quantity delivered, anzahl, menge, stück, stückzahl,
+        stk, liefermenge, quantité, qté, nombre, cantidad, quantità, aantal, amount""",
+    # Exports of other point-of-sale systems
+    "variation": """variation name, variations, variant, variant name, option 1 value, variant option one value,
+        option 1, variante, déclinaison, size, größe, taille""",
+    "variation 2": "option 2 value, variant option two value, option 2",
+    "variation 3": "option 3 value, variant option three value, option 3",
+    "active": "is active, available for sale, enabled, aktiv, actif, status",
+    "archived": "is archived, hidden, deleted, archiviert, archivé",
+    "open price": "variable price, price type, pricing strategy, variabler preis, prix variable",
+    # Staff and devices
+    "name": """full name, device name, cashier name, staff name, employee name, names, nom, nom complet, gerätename,
+        nombre, nome, naam, cashier, employee, staff member, team member, person, staff, mitarbeiter, mitarbeiterin,
+        kassierer, caissier, employé, device, gerät, appareil, bezeichnung""",
+    "first name": "given name, forename, vorname, prénom",
+    "last name": "surname, family name, nachname, familienname, nom de famille",
+    "pin": "pin code, pin number, pin nummer, code pin, passcode, pos pin, geheimzahl, code secret",
+    "roles": "role, rolle, rollen, rôles, function, funktion, fonction, permissions",
+    "zone": "zones, zone name, area, bereich, secteur, zona",
+}
+"""Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
+
+_HEADING_CHARS_MAX: Final = 80
+_BRACKETS: Final = re.compile(r"\([^()]*\)|\[[^\[\]]*\]")
+_WITH_TAX: Final = re.compile(r"\b(?:incl?|including|inkl|inklusive) (?:[0-9]+ )*(?:vat|tax|mwst|ust|tva)\b")
+_CURRENCY_WORDS: Final = {code.lower() for code in CURRENCY_SYMBOLS} | {"euro", "euros", "fr", "kr"}
+_UNITS: Final = re.compile(rf"\b(?:{'|'.join(sorted(_CURRENCY_WORDS))}|in|en|percent|prozent|20[0-9][0-9])\b")
+_OTHER_MEANING: Final = re.compile(
+    r"[0-9]|\b(?:net|netto|ht|ex|excl|excluding|exkl|ohne|without|hors|before|zzgl|cost|ek|purchase|einkauf|achat|old|"
+    r"alt|ancien|cents?|centimes|pence|ct|id|amount|betrag|montant|happy|discount|rabatt|cases?|crates?|boxes|kisten?)\b"
+)
+"""Words in brackets that make a heading mean something else, as in `Price (net)`."""
+
+
+def words_of(text: str) -> str:
+    """Reduce text to lower-case words without accents and punctuation.
+
+    >>> words_of("Quantité_livrée (%)")
+    'quantite livree'
+    """
+    letters = re.sub("[\u0300-\u036f]", "", unicodedata.normalize("NFKD", text.casefold()))
+    return " ".join(re.findall(r"[^\W_]+", letters))
+
+
+def match_columns(headings: Sequence[str], known: Sequence[str]) -> dict[str, list[int]]:
+    """Map each known column to the indexes of the headings that match it best. Several indexes are a tie.
+
+    `headings` are in lower case. A column's own name beats every synonym, and a heading serves one column at most.
+
+    >>> match_columns(["name", "cost", "prix (€)", "product"], ["product", "price"])
+    {'product': [3], 'price': [2]}
+    """
+    columns = tuple(known)
+    matches: dict[str, list[tuple[int, int]]] = {}
+    for index, heading in enumerate(headings):
+        if 0 < len(heading) <= _HEADING_CHARS_MAX and (match := _match(heading, columns)):
+            matches.setdefault(match[0], []).append((match[1], index))
+    return {
+        column: [index for rank, index in matches[column] if rank == min(matches[column])[0]]
+        for column in known
+        if column in matches
+    }
+
+
+@lru_cache(maxsize=1024)
+def _match(heading: str, known: tuple[str, ...]) -> tuple[str, int] | None:
+    """Return a heading's column and its rank, which is lower for a better match."""
+    if heading in known:
+        return heading, -1
+    ranks = _ranks(known)
+    if match := ranks.get(_key(heading)):
+        return match
+    if _OTHER_MEANING.search(words_of(" ".join(_BRACKETS.findall(heading)))):
+        return None
+    match = ranks.get(_key(_BRACKETS.sub(" ", heading)))
+    return None if match is None else (match[0], match[1] + len(ranks))
+
+
+@cache
+def _ranks(known: tuple[str, ...]) -> dict[str, tuple[str, int]]:
+    ranks = {_key(column): (column, 0) for column in known}
+    for column in known:
+        for rank, synonym in enumerate(SYNONYMS.get(column, column).split(","), 1):
+            ranks.setdefault(_key(synonym), (column, rank))
+    return ranks
+
+
+def _key(heading: str) -> str:
+    return _UNITS.sub("", _WITH_TAX.sub("", words_of(heading))).replace(" ", "")
