@@ -77,6 +77,7 @@ DRY_RUNS = {
 }
 
 
+@pytest.mark.proves("C16")
 @pytest.mark.parametrize("command", DRY_RUNS)
 def test_a_dry_run_shows_the_list_and_changes_no_file(command):
     before = files()
@@ -176,6 +177,7 @@ def on_terminal(command, typed, streams=("stdin", "stdout")):
     return status, output.decode()
 
 
+@pytest.mark.proves("C16")
 @pytest.mark.parametrize("typed", ["n\n", "\n", "\x04"])
 def test_declining_on_a_terminal_changes_nothing(typed, capsys):
     Path("outlier.csv").write_text("product;price\nBeer;650\nWine;5,50\nTea;3\n")
