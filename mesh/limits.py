@@ -133,6 +133,8 @@ WORKBOOK_CELLS_MAX: Final = 60_000
 """Filled cells in all sheets of a workbook. They take longer to read than those of a CSV file."""
 WORKBOOK_XML_BYTES_MAX: Final = 8 * 1024 * 1024
 """Unpacked size of a workbook, without its pictures."""
+WORKBOOK_BYTES_MAX: Final = 32 * 1024 * 1024
+"""An .xlsx or .ods file, which may hold pictures. The `_CSV_BYTES_MAX` limits apply to text files."""
 WORKBOOK_PARTS_MAX: Final = 1024
 PRODUCTS_MAX: Final = 500
 """The price list must fit in one entry."""

@@ -12,15 +12,13 @@ from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.office_warnings import chip_amount_lines
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.price_import import preview_prices
+from mesh.commands.price_import import preview_prices, read_price_file
 from mesh.commands.publish import network_options, try_publish
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.lists import record_prices
 from mesh.shell.office.state import load_office
-from mesh.shell.system.files import read_file
 from mesh.views.lists.price_review import product_details
 
 
@@ -59,7 +57,7 @@ def publish(
     """
     dialogue = ImportDialogue(dry_run, yes)
     with exit_on_error():
-        data = read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
+        data = read_price_file(prices)
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         preview = preview_prices(office, data, dialogue)
         highest = {"the highest price": max(row.price_minor for row in preview.rows)}

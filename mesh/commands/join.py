@@ -15,7 +15,7 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.join_sheet import render_code_sheet
-from mesh.commands.list_import import ImportDialogue
+from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import sync_registry, warn_if_restored
@@ -111,7 +111,7 @@ def enrol_from_list(
     venue: Path, source: Path, page: Path | None, hours: float | None, *, anew: bool, dry_run: bool
 ) -> None:
     """Issue and print a join code for each device in the list `source`. `anew` replaces unused codes."""
-    data = read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices")
+    data = read_list_file(source, csv_bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices")
     if page is not None:
         require_creatable(page)
     authority = open_authority(venue / AUTHORITY_DIRECTORY)

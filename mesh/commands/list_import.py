@@ -1,4 +1,4 @@
-"""What the commands that take a list have in common: notes, warnings, confirmation and `--dry-run`."""
+"""What the commands that take a list have in common: reading the file, notes, warnings, confirmation and `--dry-run`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,17 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
 
 import click
 
 from mesh.errors import LocalError
+from mesh.limits import WORKBOOK_BYTES_MAX
+from mesh.shell.system.files import open_file, read_file
+from mesh.spreadsheets.workbook import is_workbook
+
+_SIGNATURE_BYTES: Final = 8
 
 dry_run_option = click.option("--dry-run", is_flag=True, help="Only check the list and show what would change.")
 yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation after a warning.")
@@ -17,6 +24,13 @@ yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for conf
 
 class NotConfirmed(LocalError):
     """The operator declined a list after a warning; nothing was changed."""
+
+
+def read_list_file(path: Path, *, csv_bytes_max: int, meaning: str) -> bytes:
+    """Read a text file or a workbook, each with its own size limit, or raise `CannotRead`."""
+    with open_file(path, meaning=meaning) as file:
+        bytes_max = WORKBOOK_BYTES_MAX if is_workbook(file.read(_SIGNATURE_BYTES)) else csv_bytes_max
+    return read_file(path, bytes_max=bytes_max, meaning=meaning)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from importlib.metadata import entry_points
+from pathlib import Path
 from typing import Final
 
-from mesh.commands.list_import import ImportDialogue
+from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.core.currency import Currency
+from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.office.lists import build_catalogue, plan_prices, stranded_stock_warnings
 from mesh.shell.office.state import OfficeState
 from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
@@ -36,6 +38,10 @@ class PricePreview:
         dialogue.print_lines([*self.advice, *more_advice, *self.review.warnings])
         if self.review.warnings and not self.is_unchanged:
             dialogue.confirm("Publish this list")
+
+
+def read_price_file(path: Path) -> bytes:
+    return read_list_file(path, csv_bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
 
 
 def preview_prices(office: OfficeState, data: bytes, dialogue: ImportDialogue) -> PricePreview:

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.list_import import ImportDialogue, dry_run_option
+from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
@@ -18,7 +18,6 @@ from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.lists import plan_staff, record_staff
 from mesh.shell.office.state import load_office
-from mesh.shell.system.files import read_file
 from mesh.spreadsheets.staff import StaffRow, read_staff
 
 
@@ -47,7 +46,7 @@ def publish(
     """
     dialogue = ImportDialogue(dry_run)
     with exit_on_error():
-        data = read_file(people, bytes_max=STAFF_CSV_BYTES_MAX, meaning="the list of staff")
+        data = read_list_file(people, csv_bytes_max=STAFF_CSV_BYTES_MAX, meaning="the list of staff")
         rows = read_staff(data, note=dialogue.note)
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         before = office.views.staff.current()

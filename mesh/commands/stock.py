@@ -10,7 +10,7 @@ from typing import Any
 import click
 import trio
 
-from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
+from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
@@ -20,7 +20,6 @@ from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.shell.office.lists import plan_delivery, record_delivery
 from mesh.shell.office.state import OfficeState, load_office
-from mesh.shell.system.files import read_file
 from mesh.spreadsheets.stock import read_stock
 from mesh.views.lists.bar_names import BarNames
 from mesh.views.lists.catalogue import product_name
@@ -52,7 +51,7 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
     """
     dialogue = ImportDialogue(dry_run, yes)
     with exit_on_error():
-        data = read_file(delivery, bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
+        data = read_list_file(delivery, csv_bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         registers = office.read_bar_names()
         quantities = _read_quantities(office, registers, data, dialogue)

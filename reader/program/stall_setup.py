@@ -10,16 +10,14 @@ from pathlib import Path
 import trio
 
 from mesh.commands.list_import import ImportDialogue
-from mesh.commands.price_import import preview_first_prices, preview_prices
+from mesh.commands.price_import import preview_first_prices, preview_prices, read_price_file
 from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
-from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.state import load_office
-from mesh.shell.system.files import read_file
 from mesh.spreadsheets.prices import PriceRow
 from reader.program.stall import OFFICE, NoStall, change_cash_rounding, change_prices, check_new_stall, make_stall
 
@@ -49,7 +47,7 @@ def create_stall(directory: Path, setup: StallSetup, default_currency: str, dial
     check_new_stall(directory, name)
     products: Sequence[PriceRow] = ()
     if setup.prices is not None:
-        preview = preview_first_prices(currency, name, _read_price_file(setup.prices), dialogue)
+        preview = preview_first_prices(currency, name, read_price_file(setup.prices), dialogue)
         preview.present(dialogue)
         products = preview.rows
     if dialogue.dry_run:
@@ -76,7 +74,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
         )
     if (setup.prices, setup.currency, setup.rounding) == (None, None, None):
         return
-    data = None if setup.prices is None else _read_price_file(setup.prices)
+    data = None if setup.prices is None else read_price_file(setup.prices)
     office = trio.run(partial(load_office, directory / OFFICE, read_only=dialogue.dry_run))
     currency = office.config.currency
     if setup.currency is not None and known_currency(setup.currency) != currency:
@@ -106,7 +104,3 @@ def _describe_rounding(increment: int, currency: Currency, dialogue: ImportDialo
     if increment == NO_ROUNDING:
         return f"Cash {'would not be' if dialogue.dry_run else 'is not'} rounded."
     return f"Cash {'would be' if dialogue.dry_run else 'is'} rounded to {currency.format(increment)}."
-
-
-def _read_price_file(prices: Path) -> bytes:
-    return read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")

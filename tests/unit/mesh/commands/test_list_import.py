@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import sys
+import zipfile
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from mesh.cli import main
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import Catalogue, Product
+from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.office.authority import open_manager
 from mesh.shell.office.state import load_office
 from mesh.spreadsheets.prices import read_prices
@@ -115,6 +117,29 @@ def test_a_dry_run_fails_like_the_real_run(option):
     tapmesh("venue edit --venue event --fiscal fr")
     assert "its VAT is missing" in tapmesh(f"{PUBLISH} {option}", status=2)
     assert beer_price("event") == beer_price("stall/office") == 650 and not Path("other").exists()
+
+
+def test_only_a_workbook_may_exceed_the_size_limit_of_a_text_file():
+    table = "".join(
+        f"<table:table-row><table:table-cell office:value-type='string'><text:p>{text}</text:p></table:table-cell>"
+        "</table:table-row>"
+        for text in ("name", "Anna")
+    )
+    namespaces = " ".join(
+        f"xmlns:{name}='urn:oasis:names:tc:opendocument:xmlns:{name}:1.0'" for name in ("office", "table", "text")
+    )
+    with zipfile.ZipFile("staff.ods", "w") as workbook:
+        workbook.writestr("mimetype", "application/vnd.oasis.opendocument.spreadsheet")
+        workbook.writestr("META-INF/manifest.xml", "<manifest/>")
+        workbook.writestr(
+            "content.xml",
+            f"<office:document-content {namespaces}><office:body><office:spreadsheet><table:table table:name='Staff'>"
+            f"{table}</table:table></office:spreadsheet></office:body></office:document-content>",
+        )
+        workbook.writestr("Pictures/logo.png", bytes(STAFF_CSV_BYTES_MAX))
+    assert "new: Anna" in tapmesh("staff publish staff.ods --venue event --dry-run")
+    Path("staff.csv").write_text("name\nAnna" + "\n" * STAFF_CSV_BYTES_MAX)
+    assert f"exceeds {STAFF_CSV_BYTES_MAX} bytes" in tapmesh("staff publish staff.csv --venue event", status=2)
 
 
 def test_dry_run_is_refused_for_a_single_device():
