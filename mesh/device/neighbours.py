@@ -57,10 +57,14 @@ class Neighbours:
             self._offsets_ms = {serial: ms for serial, ms in self._offsets_ms.items() if serial in self._in_sync}
             self._offsets_ms[author] = time_ms - unix_ms
 
+    def clock_offsets_ms(self, unix_ms: int, now_s: float) -> list[int]:
+        """Return how far each peer's clock is ahead of this device's."""
+        self._follow_clock(unix_ms, now_s)
+        return list(self._offsets_ms.values())
+
     def skew_s(self, unix_ms: int, now_s: float) -> int:
         """Return how far this device's clock is ahead of the median."""
-        self._follow_clock(unix_ms, now_s)
-        offsets = [0, *self._offsets_ms.values()]
+        offsets = [0, *self.clock_offsets_ms(unix_ms, now_s)]
         median_ms = median_low([ms for ms in offsets if unix_ms + ms >= RELEASE_MS] or offsets)
         return 0 if abs(median_ms) < CLOCK_NOISE_MS else -round(median_ms / 1000)
 

@@ -45,7 +45,8 @@ class PricedOrder:
     is_away: bool = False
     reason: DiscountReason = DiscountReason.NONE
     tip_minor: int = 0
-    minute: int = 0
+    minute: int | None = 0
+    """None for the usual prices, whatever the time."""
     amounts: tuple[tuple[Product, int], ...] = ()
     """Open amounts, each as a product that costs the amount and is named after it."""
 
@@ -83,7 +84,7 @@ class PricedOrder:
         return tuple(replace(line, net_minor=net) for line, net in zip(lines, nets, strict=True))
 
     def _unit(self, product: Product) -> OrderLine:
-        price = product.price_at(self.minute)
+        price = product.price_minor if self.minute is None else product.price_at(self.minute)
         charged = price
         if self.reason is DiscountReason.STAFF:
             charged = price if product.staff_minor is None else min(price, product.staff_minor)
@@ -105,11 +106,17 @@ def _deposit(kind: LineKind, product: Product, quantity: int) -> OrderLine:
 
 
 def parse_order(
-    typed: str, catalogues: CatalogueView, currency: Currency | None = None, minute: int = 0, *, is_fiscal: bool = False
+    typed: str,
+    catalogues: CatalogueView,
+    currency: Currency | None = None,
+    minute: int | None = 0,
+    *,
+    is_fiscal: bool = False,
 ) -> PricedOrder:
     """Price the arguments of `order` at this minute of the day. Raise `LocalError` if they are invalid.
 
-    A fiscal venue sells open amounts as the open product, which gives them VAT.
+    A `minute` of None gives the usual prices, unless a page's order states its own minute. A fiscal venue sells open
+    amounts as the open product, which gives them VAT.
     """
     header = _PAGE_HEADER.match(typed)
     if header and header["minute"] and int(header["minute"]) < DAY_MINUTES:
@@ -141,7 +148,7 @@ def _at_price(product: Product, amount_minor: int, name: str) -> Product:
     return replace(product, name=name, price_minor=amount_minor, staff_minor=None, hours=())
 
 
-def _price(selection: Selection, minute: int, *, is_fiscal: bool) -> PricedOrder:
+def _price(selection: Selection, minute: int | None, *, is_fiscal: bool) -> PricedOrder:
     catalogue, ordered, returns, amounts = selection.catalogue, selection.ordered, selection.returns, selection.amounts
     if not (ordered or returns or amounts):
         raise LocalError(_("say what is ordered, like: order 2 beer, fries"))

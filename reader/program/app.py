@@ -212,6 +212,10 @@ class _ReaderApp:
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)
+        clock = self._equipment.register.clock
+        nursery.start_soon(
+            clock.run, self.displays.show_reply, lambda text: self._program.emit("note", text, text=text)
+        )
 
     async def read_console(self, *, is_full_screen: bool) -> None:
         """Handle typed commands until `quit` or shutdown. The full-screen view has room for short replies only."""

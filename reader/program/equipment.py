@@ -62,6 +62,8 @@ async def open_equipment(
     """Restore the register from disk and attach its peripherals. Raises `LocalError` for a bad printer address."""
     printing = None if options.printer is None else PrintQueue(Printer(options.printer))
     register = Register(device, await load_drawer(device), currency, printing)
+    await register.clock.open()
+    device.alerts.add_source(register.clock.alerts)
     equipment = Equipment(register, printing, options.takes_wristbands)
     if printing is not None:
         equipment.tasks.append(printing.run)

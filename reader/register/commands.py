@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -31,6 +30,7 @@ from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
+from reader.register.clock import CLOCK_IS_RIGHT, RegisterClock
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
 from reader.register.own_sales import (
@@ -62,7 +62,7 @@ class Register:
         self._device, self.drawer, self.currency, self._print_queue = device, drawer, currency, print_queue
         self._issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
-        self.sightings = Sightings(device)
+        self.sightings, self.clock = Sightings(device), RegisterClock(device)
 
     @property
     def translate(self) -> Translate:
@@ -93,7 +93,7 @@ class Register:
         return (await self.drawer.day()).expected_minor
 
     def handles(self, line: str) -> bool:
-        return _REGISTER_COMMAND.match(line) is not None
+        return line == CLOCK_IS_RIGHT or _REGISTER_COMMAND.match(line) is not None
 
     async def execute(self, line: str, screen: str = "") -> RegisterResult | None:
         """Execute a normalised line from a screen, or return None if it is not a register command.
@@ -106,6 +106,8 @@ class Register:
             case ["sign", "out"] | ["signout"]:
                 await self.drawer.sign_in(0)
                 return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody sells here now."), cashier=0, name="")
+            case ["clock", "is", "right"]:
+                return self.clock.confirm()
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
                 await self.drawer.open(minor)
@@ -217,9 +219,3 @@ class Register:
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
         request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms(), self.currency())
         return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))
-
-
-def minute_now() -> int:
-    """Return the minute of the day in this machine's time zone."""
-    now = datetime.now(UTC).astimezone()
-    return now.hour * 60 + now.minute

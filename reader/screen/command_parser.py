@@ -43,9 +43,14 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
 
 
 def parse_command(
-    line: str, currency: Currency, prices: CatalogueView | None = None, minute: int = 0, *, is_fiscal: bool = False
+    line: str,
+    currency: Currency,
+    prices: CatalogueView | None = None,
+    minute: int | None = 0,
+    *,
+    is_fiscal: bool = False,
 ) -> Command:
-    """Parse a line entered at this minute of the day. Raise `LocalError` if it is invalid."""
+    """Parse a line entered at this minute of the day (None for usual prices). Raise `LocalError` if it is invalid."""
     normalised = normalise_command(line)
     if normalised in _FIXED_COMMANDS:
         return _FIXED_COMMANDS[normalised]

@@ -28,7 +28,7 @@ from reader.orders.local_time import format_local_time
 from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments
-from reader.register.commands import Register, minute_now
+from reader.register.commands import Register
 from reader.register.own_sales import scan_own_entries
 from reader.screen.outcomes import PAID_ORDERS_MAX
 from reader.screen.page_protocol import ReceiptSummary, ReceiptSummaryLine, RegisterInfo, catalogue_id
@@ -75,7 +75,7 @@ class PageInfo:
         backlog, abilities = self._backlog(), self._abilities()
         return RegisterInfo(
             name=self._device.certificate.name,
-            minute=minute_now(),
+            minute=self._register.clock.minute(),
             has_network=self._has_network(),
             here_only_minor=self._here_only_minor,
             cashier=self._register.cashier_name,
@@ -90,6 +90,7 @@ class PageInfo:
             has_antenna=abilities.has_antenna,
             left=self._low_stock,
             catch_up_percent=None if backlog is None else backlog.percent,
+            clock_is_wrong=self._register.clock.fault() is not None,
         )
 
     async def run(self) -> None:

@@ -17,7 +17,7 @@ from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
-from reader.register.commands import Register, minute_now
+from reader.register.commands import Register
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command
@@ -123,7 +123,8 @@ class StaffInput:
                 self._require_tap(Operation.REISSUE)  # First, because parsing may record a reimbursement.
             order = await parse_account_command(normalise_command(line), device, last, sighted)
             currency, prices = self._lines.currency, device.views.catalogue
-            command = order or parse_command(line, currency, prices, minute_now(), is_fiscal=self._is_fiscal)
+            minute = self._register.clock.pricing_minute()
+            command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal)
             if isinstance(command, NewOrder) and command.operation is not Operation.SALE:
                 self._require_tap(command.operation)
         except LocalError as error:

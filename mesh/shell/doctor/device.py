@@ -166,10 +166,10 @@ def check_peers_seen(device: ExaminedDevice) -> list[Diagnosis]:
 
 
 def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
-    """Check the wall clock. Never BAD, because no money depends on it."""
+    """Check the wall clock. Never BAD, because a device can sell with a wrong one."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
     facts = {"unix_s": device.now_s}
-    todo = "set the clock (timedatectl set-time), or ignore this: money is not affected"
+    todo = "set the clock (timedatectl set-time): receipts and prices by the hour follow it"
     warning = clock_warning(device.now_s)
     if warning is not None:
         return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]

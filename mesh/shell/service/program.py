@@ -371,14 +371,14 @@ def clock_warning(unix_s: float) -> str | None:
     """Return a warning if this time is certainly wrong.
 
     >>> clock_warning(0.0)
-    "this device's clock shows the year 1970: timestamps will be wrong until the clock is set; money is not affected"
+    "this device's clock shows the year 1970: until it is set, timestamps are wrong and prices by the hour do not apply"
     """
     year = time.gmtime(unix_s).tm_year
     if year >= RELEASE_YEAR:
         return None
     return (
-        f"this device's clock shows the year {year}: timestamps will be wrong until the clock is set; money is not "
-        "affected"
+        f"this device's clock shows the year {year}: until it is set, timestamps are wrong and prices by the hour do "
+        "not apply"
     )
 
 

@@ -71,6 +71,10 @@ class PublishedView(Generic[ListT]):
         matches = [version for digest, (version, _) in self._lists.items() if digest.hex().startswith(beginning)]
         return matches[0] if len(matches) == 1 else None
 
+    def published_at(self, version: ListT) -> list[tuple[bytes, int]]:
+        """Return the log id and seq of each entry that published this version."""
+        return sorted((log_id, seq) for log_id, seq, _ in self._lists[version.digest][1])
+
     def _trusted(self) -> list[ListT]:
         return [
             version

@@ -1,0 +1,146 @@
+"""The time of day by which a register prices orders.
+
+While the wall clock is evidently wrong (:mod:`mesh.device.clock_check`), the usual prices apply and staff are warned.
+The verdict is computed from memory on each request, so it changes as soon as the clock is set.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from typing import Final
+
+import trio
+
+from mesh.core.entry import decode_entry
+from mesh.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockFault, find_clock_fault
+from mesh.messages import _, sentences, with_console_text
+from mesh.shell.devices.device import Device
+from mesh.shell.system.alerts import Alert
+from mesh.shell.system.log_levels import Level
+from mesh.shell.system.output import Json
+from reader.display.panel_parts import Light, Panel
+from reader.orders.local_time import format_local_time
+from reader.register.own_sales import scan_own_entries
+from reader.register.reply import RegisterReply
+
+CLOCK_IS_RIGHT: Final = "clock is right"
+"""The command with which staff confirm the clock until the next restart."""
+POLL_S: Final = 1.0
+_SET_CLOCK: Final = "set the clock (timedatectl set-time)"
+_REASONS: Final[Mapping[ClockFault, str]] = {
+    ClockFault.BEFORE_RELEASE: _("which is before this software was released"),
+    ClockFault.PEERS_DISAGREE: _("but the other devices agree on another time"),
+    ClockFault.FAR_FUTURE: _("which is decades after this software was released"),
+    ClockFault.BEFORE_PRICE_LIST: _("which is before the price list was published"),
+    ClockFault.BEFORE_OWN_ENTRY: _("which is before this register was last used"),
+}
+_NOT_CONFIRMABLE: Final = frozenset({ClockFault.BEFORE_RELEASE, ClockFault.PEERS_DISAGREE})
+
+
+class RegisterClock:
+    def __init__(self, device: Device) -> None:
+        self._device = device
+        self._boot_ms = self._read_boot_ms()
+        self._own_entry_ms = 0
+        """The time of the last money entry that an earlier process wrote."""
+        self._price_list, self._published_ms = b"", 0
+        self._has_hourly_prices = False
+        self._is_confirmed = False
+
+    async def open(self) -> None:
+        """Read the stored timestamps. Call this before accepting orders."""
+        last = await scan_own_entries(self._device, lambda entries: next(entries, None))
+        self._own_entry_ms = 0 if last is None else last.time_ms
+        await self._follow_price_list()
+
+    def minute(self) -> int:
+        """Return the minute of the day that the clock shows, in this machine's time zone."""
+        now = self._local_time()
+        return now.hour * 60 + now.minute
+
+    def pricing_minute(self) -> int | None:
+        """Return the minute that determines prices, or None if the usual prices apply."""
+        return self.minute() if self.fault() is None else None
+
+    def fault(self) -> ClockFault | None:
+        if self._read_boot_ms() < self._boot_ms - TOLERANCE_MS:
+            self._own_entry_ms = 0  # The clock was set back on purpose, so it had been fast.
+        now_ms = self._device.surroundings.unix_ms()
+        offsets_ms = self._device.neighbours.clock_offsets_ms(now_ms, trio.current_time())
+        return find_clock_fault(
+            ClockEvidence(now_ms, offsets_ms, self._published_ms, self._own_entry_ms, self._is_confirmed)
+        )
+
+    def confirm(self) -> RegisterReply:
+        """Take staff's word that the clock is right and the stored timestamps are wrong."""
+        if self.fault() not in _NOT_CONFIRMABLE:
+            self._is_confirmed = True
+        return self._reply(self.fault())
+
+    def alerts(self) -> list[Alert]:
+        fault = self.fault()
+        return [] if fault is None else [Alert("clock", self._warning(fault), _remedy(fault))]
+
+    async def run(self, show: Callable[[RegisterReply], None], note: Callable[[str], None]) -> None:
+        """Tell staff when the clock becomes wrong or right, and `note` which time hourly prices follow."""
+        was_wrong = has_noted = False
+        while True:
+            await self._device.precedence.yield_to_tap()
+            await self._follow_price_list()
+            if self._has_hourly_prices and not has_noted:
+                has_noted = True
+                note(
+                    f"Prices by the hour follow this machine's local time: it is {self._local_time():%H:%M %Z (UTC%z)}"
+                    ". If the time zone is wrong, set it (timedatectl set-timezone) and restart."
+                )
+            fault = self.fault()
+            if (fault is not None) != was_wrong:
+                was_wrong = fault is not None
+                show(self._reply(fault))
+            await trio.sleep(POLL_S)
+
+    async def _follow_price_list(self) -> None:
+        lists = self._device.views.catalogue
+        current = lists.current()
+        if current is None or current.digest == self._price_list:
+            return
+        stored = [await self._device.read_entry(log_id, seq) for log_id, seq in lists.published_at(current)]
+        self._published_ms = min((decode_entry(entry).time_ms for entries in stored for entry in entries), default=0)
+        self._price_list = current.digest
+        self._has_hourly_prices = any(product.hours for product in current.at(self._device.certificate.name).products)
+
+    def _read_boot_ms(self) -> int:
+        """Return the wall clock's time at boot, which changes only when the clock is set."""
+        return self._device.surroundings.unix_ms() - self._device.surroundings.since_start()[1]
+
+    def _local_time(self) -> datetime:
+        return datetime.fromtimestamp(self._device.surroundings.unix_ms() / 1000, UTC).astimezone()
+
+    def _shown(self) -> str:
+        return format_local_time(self._device.surroundings.unix_ms())[:16]
+
+    def _warning(self, fault: ClockFault) -> str:
+        problem = _("This register's clock is wrong: it shows {time}, {reason}.")
+        prices = _("Until it is set, the usual prices apply instead of prices by the hour.")
+        return sentences(
+            problem.format(time=self._shown(), reason=_REASONS[fault]),
+            prices if self._has_hourly_prices else "",
+            _("Receipts show the wrong time."),
+        )
+
+    def _reply(self, fault: ClockFault | None) -> RegisterReply:
+        if fault is None:
+            prices = _("Prices by the hour apply.") if self._has_hourly_prices else ""
+            text = sentences(_("This register's clock shows {time}.").format(time=self._shown()), prices)
+            panel = Panel(Light.PLAIN, _("CLOCK"), staff=text)
+            return RegisterReply("clock", text, panel, fields={"text": text, "fault": None})
+        warning = self._warning(fault)
+        text = f"{warning} To fix it, {_remedy(fault)}."
+        fields: dict[str, Json] = {"text": text, "fault": fault.value, "level": Level.WARNING}
+        panel = Panel(Light.AMBER, _("CLOCK"), staff=with_console_text(warning, text))
+        return RegisterReply("clock", f"WARNING: {text}", panel, fields=fields)
+
+
+def _remedy(fault: ClockFault) -> str:
+    return _SET_CLOCK if fault in _NOT_CONFIRMABLE else f"{_SET_CLOCK}, or type '{CLOCK_IS_RIGHT}' at the register"
