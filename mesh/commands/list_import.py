@@ -1,4 +1,4 @@
-"""What the commands that take a list have in common: reading the file, notes, warnings, confirmation and `--dry-run`."""
+"""Shared parts of the commands that take a list: file limits, notes, confirmation and `--dry-run`."""
 
 from __future__ import annotations
 
