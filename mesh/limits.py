@@ -331,6 +331,8 @@ SCREEN_UNAUTHENTICATED_MAX: Final = 16
 """Connections that have not presented the key: the capacity of a `ConnectionLimit`."""
 SCREEN_TABLETS_MAX: Final = 16
 """Paired tablets. One must be removed before another can be paired."""
+SCREENS_REMEMBERED_MAX: Final = 64
+"""Screens whose cashier and last order a register keeps. The next one evicts the oldest."""
 SCREEN_INVITED_S_MAX: Final = 300.0
 """Lifetime of a pairing QR code."""
 SCREEN_REQUEST_S_MAX: Final = 5.0

@@ -12,3 +12,6 @@ NOT_CHARGED: Final = _("Nothing was charged.")
 def type_or_touch(typed: str, button: str) -> str:
     """Return an instruction that reads `typed` ("type 'cash'") on a console and names the `button` on a page."""
     return with_console_text(_("touch {button}").format(button=button), typed)
+
+
+SIGN_IN: Final = type_or_touch("type 'sign in'", _("More, then Sign in"))

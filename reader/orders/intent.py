@@ -17,7 +17,7 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
-from reader.orders.operations import CASH_DIRECTIONS
+from reader.orders.operations import CASH_DIRECTIONS, WITHOUT_RECEIPT
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
 from reader.orders.pricing import PricedOrder
 from reader.orders.saved_order import SavedOrder
@@ -294,7 +294,7 @@ def _decode_optional_fields(
             and (order := decode_checkout_order(value)) is not None
         ):
             return about, order, None
-        case [b"", value, bytes(supplement)] if operation in CASH_DIRECTIONS and (
+        case [b"", value, bytes(supplement)] if operation in WITHOUT_RECEIPT and (
             (order := decode_checkout_order(value)) is not None or value is None
         ):
             return b"", order, decode_supplement(supplement)

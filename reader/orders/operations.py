@@ -22,6 +22,8 @@ PAYS_GUEST: Final = frozenset({Operation.VOID, Operation.REFUND})
 """The operations of an order whose money goes to the guest, whichever method moves it."""
 CASH_DIRECTIONS: Final = {**dict.fromkeys(TOP_UPS, 1), Operation.PAYOUT: -1}
 """The sign with which an operation's amount enters the drawer, unless a bank card pays it."""
+WITHOUT_RECEIPT: Final = frozenset({*CASH_DIRECTIONS, Operation.REFUND})
+"""The operations that staff enter without a sale, and whose cashier a supplement therefore records."""
 
 
 class OperationInfo(NamedTuple):

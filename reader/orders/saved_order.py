@@ -13,6 +13,7 @@ from reader.orders.order import CheckoutOrder, decode_checkout_order
 
 SAVED_ORDER_KEY: Final = b"order half paid."
 REGISTER_KEY: Final = b"register's state"
+"""The row of :mod:`reader.register.state`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,28 +29,6 @@ class SavedOrder:
     def encode(self) -> bytes:
         fields: list[Value] = [self.at_terminal, self.order.as_value()]
         return encode([*fields, True] if self.is_aborted else fields)
-
-
-@dataclass(frozen=True, slots=True)
-class RegisterState:
-    """The result of all TILL entries, stored with each one so that start-up need not scan the log."""
-
-    cashier: int = 0
-    """The signed-in cashier's number, or 0."""
-    is_open: bool = False
-    """True once the opening float is counted, so that cash is accepted."""
-
-    def encode(self) -> bytes:
-        return encode([self.cashier, self.is_open])
-
-
-def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
-    stored = dict(rows).get(REGISTER_KEY)
-    match [0, False] if stored is None else decode_array(stored, bytes_max=64):
-        case [int(cashier), bool(is_open)]:
-            return RegisterState(cashier, is_open)
-        case _:
-            raise StorageError("the register's state in this device's store cannot be read: stop selling on it")
 
 
 def split_intent_rows(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes], SavedOrder | None]:

@@ -1,4 +1,4 @@
-"""Payment for top-ups and issues, and the SUPPLEMENT entry of a tap that moves cash.
+"""Payment for top-ups and issues, and the SUPPLEMENT entry of a tap that has no receipt.
 
 A top-up is paid in cash unless staff choose `card` before the tap. It then becomes a saved order, like a partially paid
 sale, so that no timeout, decline or power cut loses the charge. Its tap or `cancel` ends it. It has no SALE entry.
@@ -17,7 +17,7 @@ from mesh.messages import _
 from mesh.views.wristbands.caps import ZERO_TOTALS, first_exceeded_cap
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import CASH_DIRECTIONS, TOP_UPS
+from reader.orders.operations import CASH_DIRECTIONS, TOP_UPS, WITHOUT_RECEIPT
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.payments import handler
 from reader.wristbands.authorisation import TapRefusal
@@ -75,9 +75,13 @@ def with_charge_status(refusal: TapRefusal, tap: Basket | Intent) -> TapRefusal:
 
 
 def tap_supplement(basket: Basket) -> Supplement | None:
-    """Return the supplement for the basket's tap, or None if the TAP entry says everything."""
+    """Return the supplement for the basket's tap, or None if the TAP entry says everything.
+
+    Without one, reports book the tap to the cashier of the latest TILL entry, who may work at another screen.
+    """
     if basket.order is not None and basket.is_paid_by_card:
         return Supplement(basket.order.content.cashier, PaymentMethod.CARD, basket.order.payments[0].reference)
     cash_minor = CASH_DIRECTIONS.get(basket.operation, 0) * basket.amount_minor
     rounding_minor = round_cash(cash_minor, basket.cash_increment) - cash_minor
-    return Supplement(basket.cashier, rounding_minor=rounding_minor) if rounding_minor else None
+    has_cashier = bool(basket.cashier) and basket.operation in WITHOUT_RECEIPT
+    return Supplement(basket.cashier, rounding_minor=rounding_minor) if rounding_minor or has_cashier else None

@@ -191,7 +191,7 @@ class _ReaderApp:
                 courier_by=self._fiscal.courier_by,
                 backlog=lambda: self._catch_up.backlog,
             )
-            for server in await _open_page_servers(self._program, screens, self._live, touches, info):
+            for server in await _open_page_servers(self._program, screens, self._live, touches, info, self._input):
                 nursery.start_soon(server.run)
             nursery.start_soon(info.run)
             nursery.start_soon(touches.run, self._input.handle_line)
@@ -253,7 +253,7 @@ def _is_online(program: Program) -> bool:
 
 
 async def _open_page_servers(
-    program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, info: PageInfo
+    program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, info: PageInfo, staff: StaffInput
 ) -> list[PageServer]:
     """Create the server for the local screen and, if enabled, the server for tablets."""
     assert screens.page_port is not None, "a page port is required"
@@ -264,7 +264,7 @@ async def _open_page_servers(
             directory, screens.tablets, program.device.certificate.name, program.network.report
         )
         servers.append(PageServer(live, touches, tablets, info, texts=screens.texts))
-        tablets.on_unpaired = servers[0].disconnect_tablet
+        tablets.on_unpaired, tablets.forget = servers[0].disconnect_tablet, staff.forget_tablet
     endpoint = await open_loopback_endpoint(directory, screens.page_port)
     await info.rank_products()
     live.paid_orders.add(await info.paid_orders())

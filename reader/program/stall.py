@@ -44,7 +44,7 @@ from mesh.shell.system.files import read_file, rename_into_place, require_creata
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.spreadsheets.prices import PriceRow
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
-from reader.orders.saved_order import read_register_state
+from reader.register.state import read_register_state
 
 OFFICE: Final = "office"
 ZONE: Final = "stall"

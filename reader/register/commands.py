@@ -30,6 +30,7 @@ from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
+from reader.register.cashiers import Cashiers
 from reader.register.clock import CLOCK_IS_RIGHT, RegisterClock
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
@@ -44,6 +45,7 @@ from reader.register.refund_selection import RefundRequest, build_refund
 from reader.register.reply import SHEET_S, RegisterReply, notice_reply
 from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
+from reader.register.state import CONSOLE
 from reader.tap.commands import RefundOrder
 
 _REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
@@ -63,6 +65,7 @@ class Register:
         self._issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
         self.sightings, self.clock = Sightings(device), RegisterClock(device)
+        self.cashiers = Cashiers(device, drawer)
 
     @property
     def translate(self) -> Translate:
@@ -73,21 +76,6 @@ class Register:
     def translate(self, translate: Translate) -> None:
         self._reports.translate = translate
 
-    @property
-    def cashier(self) -> int:
-        return self.drawer.state.cashier
-
-    @property
-    def cashier_name(self) -> str:
-        """The signed-in cashier's name, or empty."""
-        staff = self._device.views.staff.current()
-        return "" if staff is None else staff.name_of(self.cashier)
-
-    @property
-    def needs_sign_in(self) -> bool:
-        """True if the venue has a staff list and nobody on it is signed in."""
-        return self._device.views.staff.current() is not None and not self.cashier_name
-
     async def expected_cash(self) -> int:
         """Return the cash that should be in the drawer now, in minor units."""
         return (await self.drawer.day()).expected_minor
@@ -95,31 +83,34 @@ class Register:
     def handles(self, line: str) -> bool:
         return line == CLOCK_IS_RIGHT or _REGISTER_COMMAND.match(line) is not None
 
-    async def execute(self, line: str, screen: str = "") -> RegisterResult | None:
+    async def execute(self, line: str, screen: str = CONSOLE) -> RegisterResult | None:
         """Execute a normalised line from a screen, or return None if it is not a register command.
 
         Raise `LocalError`, with nothing changed, if the command fails.
         """
         match line.split():
             case ["sign", "in", *pin] | ["signin", *pin]:
-                return await self._sign_in("".join(pin))
+                cashier = await self.cashiers.sign_in(screen, "".join(pin))
+                text = _("{name} sells here now.").format(name=cashier.name)
+                return notice_reply("signed_in", _("HELLO"), text, cashier=cashier.number, name=cashier.name)
             case ["sign", "out"] | ["signout"]:
-                await self.drawer.sign_in(0)
+                await self.cashiers.sign_out(screen)
                 return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody sells here now."), cashier=0, name="")
             case ["clock", "is", "right"]:
                 return self.clock.confirm()
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
-                await self.drawer.open(minor)
+                await self.drawer.open(minor, self.cashiers.signer(screen))
                 self._kick_drawer()
                 text = _("{amount} is in the drawer.").format(amount=self._money(minor))
                 return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
             case ["put", "in", *rest]:
-                return await self._move_cash(TillAction.PUT_IN, "put in 20", rest)
+                return await self._move_cash(TillAction.PUT_IN, "put in 20", rest, screen)
             case ["take", "out", *rest]:
-                return await self._move_cash(TillAction.TAKE_OUT, "take out 50 ice", rest)
+                return await self._move_cash(TillAction.TAKE_OUT, "take out 50 ice", rest, screen)
             case ["count", *amount]:
-                return await self._reports.close_day(self._amount(" ".join(amount), "count 82.50"), screen)
+                minor = self._amount(" ".join(amount), "count 82.50")
+                return await self._reports.close_day(minor, self.cashiers.signer(screen), screen)
             case _:
                 return await self._look_up(line, screen)
 
@@ -132,31 +123,19 @@ class Register:
                 return await self._print_report(report, screen)
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
-                return await self._receipt(number, prints=verb == "print")
+                return await self._receipt(number, screen, prints=verb == "print")
             case ["back", receipt_id, *rest] if _RECEIPT_ID.fullmatch(receipt_id):
-                return await self._refund(self._receipt_number(receipt_id, needs_series=True), " ".join(rest))
+                number = self._receipt_number(receipt_id, needs_series=True)
+                return await self._refund(number, " ".join(rest), self.cashiers.signer(screen))
             case _:
                 return None
 
-    async def _sign_in(self, pin: str) -> RegisterReply:
-        staff = self._device.views.staff.current()
-        if staff is None:
-            raise RegisterError(
-                _("the venue has no staff list: see 'tapmesh staff --help'. You can sell without signing in")
-            )
-        cashier = await self._device.surroundings.in_thread(partial(staff.with_pin, pin))
-        if cashier is None:
-            raise RegisterError(_("nobody has this PIN: type it again, or ask who made the list"))
-        await self.drawer.sign_in(cashier.number)
-        text = _("{name} sells here now.").format(name=cashier.name)
-        return notice_reply("signed_in", _("HELLO"), text, cashier=cashier.number, name=cashier.name)
-
-    async def _move_cash(self, action: TillAction, example: str, rest: Sequence[str]) -> RegisterReply:
+    async def _move_cash(self, action: TillAction, example: str, rest: Sequence[str], screen: str) -> RegisterReply:
         match = _AMOUNT_AND_NOTE.fullmatch(" ".join(rest))
         minor, note = self._amount(match[1] if match else "", example), (match[2] or "") if match else ""
         if not minor:
             raise RegisterError(_("type how much, like {example}. Nothing was changed").format(example=repr(example)))
-        await self.drawer.move(action, minor, note[:TILL_NOTE_CHARS_MAX])
+        await self.drawer.move(action, minor, note[:TILL_NOTE_CHARS_MAX], self.cashiers.signer(screen))
         self._kick_drawer()
         if action is TillAction.PUT_IN:
             title, text = _("PUT IN"), _("{amount} put into the drawer.")
@@ -195,12 +174,12 @@ class Register:
             raise RegisterError(text.format(number=receipt_id, example=self._device.certificate.receipt_id(412)))
         return int(match["number"])
 
-    async def _receipt(self, number: int, *, prints: bool) -> RegisterReply:
+    async def _receipt(self, number: int, screen: str, *, prints: bool) -> RegisterReply:
         recorded = await self._issuer.find_sale(number)
         english, translated = await self._issuer.build(recorded, str, self.translate)
         status = ""
         if prints:
-            copy = self._issuer.print(recorded, translated, self.cashier)
+            copy = self._issuer.print(recorded, translated, self.cashiers.signer(screen))
             english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("It is being printed.")
         receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
         title = _("RECEIPT {number}").format(number=receipt_id)
@@ -213,9 +192,9 @@ class Register:
         }
         return RegisterReply("receipt", text, panel, SHEET_S, fields)
 
-    async def _refund(self, number: int, selection: str) -> RefundOrder:
+    async def _refund(self, number: int, selection: str, cashier: int) -> RefundOrder:
         sale, runtime = (await self._issuer.find_sale(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
-        request = RefundRequest(receipt_id, selection, nonce, self.cashier, runtime.unix_ms(), self.currency())
+        request = RefundRequest(receipt_id, selection, nonce, cashier, runtime.unix_ms(), self.currency())
         return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))

@@ -5,9 +5,11 @@ Taps continue while the day is being closed, so closing is optimistic: it retrie
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
+
+import trio
 
 from mesh.core.chain import KnownHead
 from mesh.core.entry import Entry
@@ -24,8 +26,9 @@ from mesh.shell.storage.store import BatchStore
 from mesh.views.register.day import BusinessDay, business_days, days_of_shifts
 from mesh.views.sales.journal import Journal, fields_of, post_shifts
 from reader.display.notices import CONFIRM_SERVED
-from reader.orders.saved_order import REGISTER_KEY, RegisterState, read_register_state, split_intent_rows
+from reader.orders.saved_order import REGISTER_KEY, split_intent_rows
 from reader.register.own_sales import scan_own_entries, take_supplement
+from reader.register.state import RegisterState, SignIns, read_register_state
 
 
 class RegisterError(LocalError):
@@ -35,27 +38,30 @@ class RegisterError(LocalError):
 class Drawer:
     def __init__(self, device: Device, state: RegisterState) -> None:
         self._device, self.state = device, state
+        self._lock = trio.Lock()
+        """Serialises changes of the state: the console and the pages give commands concurrently."""
 
-    async def sign_in(self, cashier: int) -> None:
-        """Sign a cashier in, or sign out with 0."""
-        await self._append(TillBody(TillAction.SIGN_IN, cashier), replace(self.state, cashier=cashier))
+    async def record_sign_in(self, cashier: int, change: Callable[[SignIns], SignIns]) -> None:
+        """Record the sign-in of a cashier, or a sign-out with `NO_CASHIER`, and apply it to the screens."""
+        async with self._lock:
+            state = replace(self.state, sign_ins=change(self.state.sign_ins))
+            await self._append(TillBody(TillAction.SIGN_IN, cashier), state)
 
-    async def open(self, amount_minor: int) -> None:
+    async def open(self, amount_minor: int, cashier: int) -> None:
         """Record the opening float and start accepting cash."""
-        if self.state.is_open:
-            raise RegisterError(_("the drawer is open already: add cash with 'put in 20'. Nothing was changed"))
-        await self._append(self._body(TillAction.FLOAT, amount_minor), replace(self.state, is_open=True))
+        async with self._lock:
+            if self.state.is_open:
+                raise RegisterError(_("the drawer is open already: add cash with 'put in 20'. Nothing was changed"))
+            await self._append(TillBody(TillAction.FLOAT, cashier, amount_minor), replace(self.state, is_open=True))
 
-    async def move(self, action: TillAction, amount_minor: int, note: str) -> None:
+    async def move(self, action: TillAction, amount_minor: int, note: str, cashier: int) -> None:
         """Record cash that is put in or taken out other than by a sale."""
-        if not self.state.is_open:
-            raise RegisterError(
-                _("the drawer is not open: count what is in it first, like 'float 100'. Nothing was changed")
-            )
-        await self._append(self._body(action, amount_minor, note), self.state)
-
-    def _body(self, action: TillAction, amount_minor: int, note: str = "") -> TillBody:
-        return TillBody(action, self.state.cashier, amount_minor, note)
+        async with self._lock:
+            if not self.state.is_open:
+                raise RegisterError(
+                    _("the drawer is not open: count what is in it first, like 'float 100'. Nothing was changed")
+                )
+            await self._append(TillBody(action, cashier, amount_minor, note), self.state)
 
     async def _append(self, body: TillBody, state: RegisterState) -> None:
         await self._device.with_pen(partial(_write_till, body, state))
@@ -69,17 +75,19 @@ class Drawer:
         """Return the totals of Z report number `z`, or of the latest for None; None if there is no such report."""
         return await scan_own_entries(self._device, partial(_find_closed_day, z))
 
-    async def close(self, counted_minor: int) -> BusinessDay:
+    async def close(self, counted_minor: int, cashier: int) -> BusinessDay:
         """Close the day with the counted cash and return its totals (the Z report)."""
-        while True:
-            head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
-            day = await self.day()
-            body = TillBody(TillAction.CLOSE, self.state.cashier, counted_minor, closing=day.closing)
-            if await self._device.with_pen(partial(self._close_if_unchanged, head, day, body)):
-                self.state = replace(self.state, is_open=False)
-                day.drawer.counted_minor, day.closed_by = counted_minor, body.cashier
-                day.closed_ms = self._device.surroundings.unix_ms()
-                return day
+        async with self._lock:
+            while True:
+                head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
+                day = await self.day()
+                body = TillBody(TillAction.CLOSE, cashier, counted_minor, closing=day.closing)
+                if await self._device.with_pen(partial(self._close_if_unchanged, head, day, body)):
+                    break
+            self.state = replace(self.state, is_open=False)
+        day.drawer.counted_minor, day.closed_by = counted_minor, cashier
+        day.closed_ms = self._device.surroundings.unix_ms()
+        return day
 
     def _close_if_unchanged(self, head: KnownHead | None, day: BusinessDay, body: TillBody, writer: LogWriter) -> bool:
         """Check and close under one lock, so that no payment can come between."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-CONSOLE: Final = ""
+from reader.register import state
+
+CONSOLE: Final = state.CONSOLE
 """The screen of typed commands. Every page shows their results as its own."""
 
 
@@ -24,3 +26,7 @@ TYPED: Final = Origin()
 def screen_name(tablet: int, browser_id: str) -> str:
     """Name a screen. The tablet's number is authenticated, so one tablet cannot pose as another's screen."""
     return f"{tablet}/{browser_id}"
+
+
+def is_on_tablet(tablet: int, screen: str) -> bool:
+    return screen.startswith(screen_name(tablet, ""))

@@ -200,7 +200,7 @@ class PageServer:
         elif tablet is None:
             return error_response(HTTPStatus.FORBIDDEN, "only the reader's own page may connect")
         elif request.path == page_protocol.TABLETS_PATH:
-            return self._manage_tablets(request.body)
+            return await self._manage_tablets(request.body)
         elif info is None:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this reader is closed")
         elif request.path == page_protocol.ABOUT_PATH:
@@ -213,7 +213,7 @@ class PageServer:
             text = page_protocol.encode_receipts(await info.receipts())
         return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)
 
-    def _manage_tablets(self, command: bytes) -> Response:
+    async def _manage_tablets(self, command: bytes) -> Response:
         """List the paired tablets, after an optional command: `in` creates a QR code, and `out 3` unpairs tablet 3."""
         if self._tablets is None:
             return error_response(
@@ -227,7 +227,7 @@ class PageServer:
                 except LocalError as error:
                     return error_response(HTTPStatus.CONFLICT, str(error))
             case [b"out", number] if number.isdigit():
-                self._tablets.unpair(int(number))
+                await self._tablets.unpair(int(number))
             case _:
                 pass
         response = {

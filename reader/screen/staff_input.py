@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
+from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
-from reader.messages import type_or_touch
+from reader.messages import SIGN_IN
+from reader.orders.operations import WITHOUT_RECEIPT
 from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register.commands import Register
+from reader.register.drawer import RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command
@@ -25,7 +29,7 @@ from reader.register.reply import RegisterReply
 from reader.screen.command_parser import normalise_command, parse_command
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
-from reader.screen.origin import CONSOLE, TYPED, Origin
+from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand
 
@@ -49,45 +53,68 @@ class StaffInput:
         self._checkout, self._abilities = checkout, abilities
         self._fiscal, self._close_night = fiscal, close_night
         self._quota = SalesQuota(device)
-        self._last_order = ""
+        self._last_orders: dict[str, str] = {}
+        """By screen, the most recent last."""
 
     async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid command ends the armed order; a failed register command does not."""
-        if normalise_command(line) == CLOCK_WAS_WRONG:
-            self.show_reply(self._fiscal.clock_was_wrong(), origin.screen)
-            return
-        if normalise_command(line) == SAME_AGAIN:
-            if not self._last_order:
-                self._reject(_("there is no earlier order to repeat"), origin)
-                return
-            line = self._last_order
         try:
-            result = await self._run_register_command(normalise_command(line), origin.screen)
+            command = await self._execute_or_parse(line, origin)
         except LocalError as error:
             self._reject(message_of(error), origin)
             return
-        if isinstance(result, RegisterReply):
-            self.show_reply(result, origin.screen)
+        if isinstance(command, RegisterReply):
+            self.show_reply(command, origin.screen)
             return
-        command = result or await self._parse(line)
-        if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
-            self._reject(obstacle, origin)
-            return
-        if isinstance(command, NewOrder | VoidLastSale):
-            command = replace(command, cashier=self._register.cashier)
-        if isinstance(command, NewOrder):
-            command = replace(command, order_id=origin.order_id, amends=origin.amends)
-            if command.products is not None:
-                self._last_order = at_current_prices(line)
-            elif command.operation is Operation.SALE and self._is_fiscal:
-                prices = self._device.views.catalogue.current()
-                command = replace(command, products=price_open_amount(command.amount_minor, prices))
-            if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
-                self.show_reply(urgent, origin.screen)
         self._live.operator = origin.screen
         await self._checkout.send(command)
         if origin.screen != CONSOLE:
             await self._until_processed()
+
+    async def _execute_or_parse(self, line: str, origin: Origin) -> RegisterReply | Command:
+        """Return the reply to a register command, or a command for the checkout. Raise `LocalError` to refuse it."""
+        await self._register.cashiers.sign_out_removed()
+        if normalise_command(line) == CLOCK_WAS_WRONG:
+            return self._fiscal.clock_was_wrong()
+        if normalise_command(line) == SAME_AGAIN:
+            line = self._last_order(origin.screen)
+        result = await self._run_register_command(normalise_command(line), origin.screen)
+        if isinstance(result, RegisterReply):
+            return result
+        command = result or await self._parse(line)
+        if (obstacle := self._quota_obstacle(command) or self._obstacle(command, origin.screen)) is not None:
+            raise RegisterError(obstacle)
+        if isinstance(command, VoidLastSale):
+            return replace(command, cashier=self._register.cashiers.signer(origin.screen))
+        return self._complete_order(command, line, origin) if isinstance(command, NewOrder) else command
+
+    def _complete_order(self, order: NewOrder, line: str, origin: Origin) -> NewOrder:
+        order = replace(order, order_id=origin.order_id, amends=origin.amends)
+        if order.operation is Operation.SALE or order.operation in WITHOUT_RECEIPT:
+            order = replace(order, cashier=self._register.cashiers.signer(origin.screen))
+        if order.products is not None:
+            others = [item for item in self._last_orders.items() if item[0] != origin.screen]
+            self._last_orders = dict([*others, (origin.screen, at_current_prices(line))][-SCREENS_REMEMBERED_MAX:])
+        elif order.operation is Operation.SALE and self._is_fiscal:
+            prices = self._device.views.catalogue.current()
+            order = replace(order, products=price_open_amount(order.amount_minor, prices))
+        if order.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
+            self.show_reply(urgent, origin.screen)
+        return order
+
+    def _last_order(self, screen: str) -> str:
+        """Return this screen's last order. A console that has none repeats the latest of any screen."""
+        if screen in self._last_orders:
+            return self._last_orders[screen]
+        if screen == CONSOLE and self._last_orders:
+            return next(reversed(self._last_orders.values()))
+        raise RegisterError(_("there is no earlier order to repeat"))
+
+    async def forget_tablet(self, tablet: int) -> None:
+        """Sign a tablet's screens out, and drop their last orders."""
+        is_gone = partial(is_on_tablet, tablet)
+        self._last_orders = {screen: line for screen, line in self._last_orders.items() if not is_gone(screen)}
+        await self._register.cashiers.forget_screens(is_gone)
 
     def show_reply(self, reply: RegisterReply, screen: str) -> None:
         """Show a reply on the console, and on the screen that asked for it."""
@@ -114,7 +141,10 @@ class StaffInput:
         if line not in _CLOSE_NIGHT and not self._register.handles(line):
             return None
         await self._until_processed()
-        return await (self._close_night() if line in _CLOSE_NIGHT else self._register.execute(line, screen))
+        if line not in _CLOSE_NIGHT:
+            return await self._register.execute(line, screen)
+        self._register.cashiers.signer(screen)  # A close records no cashier, but needs one as a count does.
+        return await self._close_night()
 
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
@@ -145,14 +175,14 @@ class StaffInput:
             case _:
                 return None
 
-    def _obstacle(self, command: Command) -> str | None:
+    def _obstacle(self, command: Command, screen: str) -> str | None:
         """Return the precondition that the command lacks, as a message, or None."""
         match command:
             case NewOrder(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
                 return closed
-            case NewOrder(operation=Operation.SALE) if self._register.needs_sign_in:
+            case NewOrder(operation=Operation.SALE) if self._register.cashiers.needs_sign_in(screen):
                 text = _("nobody is signed in here: {sign_in} and your PIN, then ring it up again")
-                return text.format(sign_in=type_or_touch("type 'sign in'", _("More, then Sign in")))
+                return text.format(sign_in=SIGN_IN)
             case Pay(method=method):
                 return HANDLERS[method].obstacle(self._abilities()) or None
             case _:

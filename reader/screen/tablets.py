@@ -72,6 +72,8 @@ class TabletEndpoint:
         self._tablets = {tablet.number: tablet for tablet in _load_tablets(directory)}
         self.on_unpaired: Callable[[int], None] = lambda number: None
         """Callback with which the page server closes an unpaired tablet's connections."""
+        self.forget: Callable[[int], Awaitable[None]] = _forget_nothing
+        """Callback with which the register forgets the cashiers and orders of a tablet's screens."""
 
     def paired(self) -> list[Tablet]:
         return sorted(self._tablets.values(), key=lambda tablet: tablet.number)
@@ -103,6 +105,7 @@ class TabletEndpoint:
         since = datetime.now(UTC).astimezone().strftime("%a %H:%M")
         self._tablets[number] = tablet = Tablet(number, _digest(new_key), since)
         stored = f"{tablet.digest.hex()} {since}".encode("ascii", "replace")
+        await self.forget(number)  # Numbers are reused, and the last holder's unpairing may have been interrupted.
         # Write in a thread, so that pairing does not delay a tap.
         await trio.to_thread.run_sync(
             partial(write_new_file, self._directory / _key_file_name(number), stored, private=True)
@@ -112,10 +115,11 @@ class TabletEndpoint:
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
         await trio.serve_listeners(connection, self._listeners)
 
-    def unpair(self, number: int) -> None:
+    async def unpair(self, number: int) -> None:
         if self._tablets.pop(number, None) is not None:
             (self._directory / _key_file_name(number)).unlink(missing_ok=True)
             self.on_unpaired(number)
+            await self.forget(number)
 
     def _tablet(self, key: str) -> Tablet | None:
         digest = _digest(key)
@@ -142,6 +146,10 @@ async def open_tablets(
     host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
     return TabletEndpoint(directory, secured, f"{host}:{port}")
+
+
+async def _forget_nothing(number: int) -> None:
+    await trio.lowlevel.checkpoint()
 
 
 def _key_file_name(number: int) -> str:

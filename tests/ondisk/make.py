@@ -26,10 +26,13 @@ from mesh.core.codec import encode
 from mesh.core.entry import NO_PREV
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.supplement import Supplement
 from mesh.entries.wristband_record import decode_record
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.views.wristbands.evidence import make_proof
 from reader.orders.intent import IntentDraft
+from reader.orders.saved_order import REGISTER_KEY
+from reader.register.state import RegisterState, SignIns
 from tests.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.ondisk.reading import DEVICE, LEDGER, OWN, REPLICA, ROOT, describe
@@ -86,21 +89,26 @@ class SampleLogs:
         ).data
 
     def intents(self) -> list[tuple[bytes, bytes]]:
-        """Two taps whose wristbands have not come back, as the reader's journal stores them."""
-        rows = []
-        for order, committed in ((1, True), (2, False)):
+        """The register's state, and three taps whose wristbands have not come back, as the reader stores them."""
+        rows = [(REGISTER_KEY, RegisterState(SignIns(1, {"0/aa": 0, "2/bb": 3}, "2/bb"), is_open=True).encode())]
+        for order, committed, operation in (
+            (1, True, Operation.SALE),
+            (2, False, Operation.SALE),
+            (3, False, Operation.REFUND),
+        ):
             band = self.bands[order].clone()
             witness = band.sealed
-            body = band.tap(LogWriter(self.bar, number=9), Operation.SALE, 100 * order)
+            body = band.tap(LogWriter(self.bar, number=9), operation, 100 * order)
             draft = IntentDraft(
                 body.tap_id,
                 band.card,
-                Operation.SALE,
+                operation,
                 100 * order,
                 witness,
                 decode_record(band.sealed[:-64]),
                 1,
                 NO_DOCUMENT,
+                supplement=Supplement(cashier=3) if operation is Operation.REFUND else None,
             )
             rows.append((body.tap_id, encode([order, committed, draft.to_intent(band.sealed).encode()])))
         return rows

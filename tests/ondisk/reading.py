@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
+from dataclasses import asdict
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -15,6 +16,8 @@ from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from reader.orders.intent import decode_open_intents
+from reader.orders.saved_order import split_intent_rows
+from reader.register.state import read_register_state
 
 OWN: Final = "own.db"
 REPLICA: Final = "replica.db"
@@ -41,6 +44,7 @@ def describe(directory: Path) -> dict[str, Json]:
         for effect in device.load(own, writer):
             if isinstance(effect, Revoked):
                 device.cards.revoke(effect.statement)
+        intents = decode_open_intents(split_intent_rows(own.intents())[0])
         return {
             "frontier": device.node.frontier.digest().hex(),
             "entries": device.entries_held,
@@ -52,9 +56,10 @@ def describe(directory: Path) -> dict[str, Json]:
             "revoked": [[str(serial), _counted_to(device, serial)] for serial in device.trust.revocations.serials()],
             "statements": [digest.hex() for digest, _ in own.statements()],
             "intents": [
-                [one.sequence, one.committed, one.intent.tap_id.hex(), one.intent.amount_minor]
-                for one in decode_open_intents(body for _, body in own.intents())
+                [one.sequence, one.committed, one.intent.tap_id.hex(), one.intent.amount_minor] for one in intents
             ],
+            "intent cashiers": [one.intent.supplement and one.intent.supplement.cashier for one in intents],
+            "register": asdict(read_register_state(own.intents())),
             "ledger": _ledger(directory),
         }
 

@@ -20,6 +20,7 @@ from reader.register.commands import Register
 from reader.register.drawer import load_drawer
 from reader.register.own_sales import scan_own_entries
 from reader.register.print_queue import JOBS_MAX, PrintQueue
+from reader.register.state import CONSOLE
 from tests.factory import Venue
 from tests.register_log import cash, line
 from tests.system.test_printer import FAULTS, READY, FakePrinter, listening, never_reads
@@ -97,9 +98,9 @@ async def test_copies_are_numbered_for_each_receipt_across_days_and_restarts(bar
         await bar.sell(1)
         await bar.sell(2)
         assert [mark(await bar.print(command)) for command in ("print 1", "print 1")] == ["", "COPY 1"]
-        await bar.register.drawer.close(1300)
+        await bar.register.drawer.close(1300, 0)
     async with bar.running():
-        await bar.register.drawer.sign_in(7)
+        await bar.register.drawer.record_sign_in(7, lambda before: before.with_cashier(CONSOLE, 7))
         assert [mark(await bar.print(command)) for command in ("print 1", "print 2")] == ["COPY 2", ""]
         expected = [(1, 0, 0), (1, 1, 0), (1, 2, 7), (2, 0, 7)]
         assert await bar.prints() == [PrintBody(row[0].to_bytes(16), *row) for row in expected]

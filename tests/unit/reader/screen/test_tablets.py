@@ -94,8 +94,21 @@ async def test_pairing_code_is_single_use_and_expires_and_keys_are_hashed(tmp_pa
     assert guest.new_key not in key_file.read_text() and stat.S_IMODE(key_file.stat().st_mode) == 0o600
     again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
     assert [again.identify(key) for key in (guest.new_key, secret, "")] == [1, None, None]
-    again.unpair(1)
+    await again.unpair(1)
     assert again.identify(guest.new_key) is None and not key_file.exists()
+
+
+async def test_register_forgets_a_tablet_number_before_it_is_reused_and_when_it_is_unpaired(tmp_path, invited):
+    endpoint, forgotten = TabletEndpoint(tmp_path, [], "192.0.2.7:7481"), []
+
+    async def forget(number):
+        forgotten.append((number, (tmp_path / f"tablet-{number}.key").exists()))
+
+    endpoint.forget = forget
+    endpoint.invite()
+    await endpoint.admit(invited[0].rpartition("#")[2])
+    await endpoint.unpair(1)
+    assert forgotten == [(1, False), (1, False)]
 
 
 async def test_pairing_is_bounded_and_needs_a_reachable_address(tmp_path, invited):
