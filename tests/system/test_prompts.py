@@ -1,0 +1,64 @@
+"""A real bar that may not credit wristbands: it refuses before the tap, and its deposits go back in cash."""
+
+from __future__ import annotations
+
+import csv
+
+import pytest
+
+from tests.programs import eventually, run_ok
+from tests.system.commands import CATALOGUE, SETTLEMENT
+from tests.system.deployment import (
+    HOST,
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    port_of,
+    publish_list,
+    start_settlement,
+)
+from tests.system.test_register import PRICES
+
+pytestmark = pytest.mark.full
+
+
+def test_deposit_goes_back_in_cash_and_reaches_the_z_report_and_the_ledger(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    books = enrol(office, "books", "settlement")
+    service, bar = stack.enter_context(start_settlement(books)), Reader(enrol(office, "Bar B", "reader"), stack)
+    bar.start(f"--upstream=https://{HOST}:{port_of(service)}")
+    for line in ("topup 20", "refund 3", "payout", "issue", "correct", "reissue 3f9a-77c2 not 1"):
+        bar.request("sale 1")
+        refused = bar.request(line)
+        assert "not enrolled as a till" in refused["reason"] and refused["ended"]["amount_minor"] == 100
+    assert not {"topup", "card", "print"} & set(" ".join(bar.request("help", "help")["commands"]).split())
+
+    prompt = bar.request("order 3 cup back, fries")["staff"]
+    assert "cannot go onto a wristband" in prompt and "float 100" in prompt and "card" not in prompt
+    bar.present()
+    assert "type 'cash'" in bar.program.until("red")["staff"]
+    bar.request("float 100")
+    assert bar.request("cash")["change_minor"] == 165
+    assert bar.request("count 98.35")["drawer"]["expected_minor"] == 9835
+
+    def cash_in_the_ledger():
+        path = tmp_path / "takings.csv"
+        path.unlink(missing_ok=True)
+        run_ok(SETTLEMENT, "takings", "--dir", books, "--csv", path)
+        return [row["cash"] for row in csv.DictReader(path.read_text("utf-8-sig").splitlines())]
+
+    eventually(lambda: cash_in_the_ledger() == ["-1.65"])
+    report = ledger_report(books)
+    assert report["balanced"] and not report["accounts"].get("card_liability")
+
+
+def test_register_without_an_antenna_refuses_wristband_orders_and_never_asks_for_one(tmp_path, stack):
+    stall = Reader(enrol(create_office(tmp_path / "event"), "Stall", "reader", "till"), stack)
+    stall.start("--card-terminal", "by hand", nfc=False)
+    assert "no NFC reader" in stall.request("topup 20")["reason"], "a card would be charged for nothing"
+    assert stall.request("sale 8")["staff"] == "sale of EUR 8.00: take the payment, and type 'card', or cancel."
+    assert "no NFC reader" in stall.request("part 3")["reason"]
+    stall.request("float 50")
+    assert "Take the payment, and type 'cash' or 'card'." in stall.request("cash 3")["staff"]
