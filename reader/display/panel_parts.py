@@ -112,8 +112,6 @@ class Panel:
     """For a split payment, the paid and total amounts in minor units."""
     is_rejection: bool = False
     """True if the panel reports that a command was not carried out."""
-    pays_guest: bool = False
-    """True if the waiting amount goes to the guest."""
     cash_minor: int | None = None
     """The waiting amount in cash, if rounding changes it."""
 

@@ -10,7 +10,6 @@ place of READY.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.currency import Currency
@@ -192,8 +191,8 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
     staff = payment_panels.with_cash_text(staff, basket, currency)
     choices = (*payment_choices(basket, abilities), Choice.CANCEL)
-    panel = Panel(Light.PLAIN, title, _amount(basket.amount_minor, currency), attendee, staff, choices)
-    return replace(panel, pays_guest=pays_guest, cash_minor=basket.cash_minor)
+    amount = _amount(basket.amount_minor, currency)
+    return Panel(Light.PLAIN, title, amount, attendee, staff, choices, cash_minor=basket.cash_minor)
 
 
 def _confirm_served(intent: Intent, currency: Currency) -> Panel:

@@ -61,8 +61,7 @@ def open_order_panel(
     # Below a progress bar there is room for only one sentence.
     shortened = "" if panel.progress and basket.cash_minor is not None else panel.staff
     amount, staff = currency.format(basket.amount_minor), with_cash_text(shortened, basket, currency)
-    panel = replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
-    return replace(panel, pays_guest=basket.operation in PAYS_GUEST)
+    return replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
 
 
 def give_back_text(basket: Basket, currency: Currency, abilities: Abilities) -> str:

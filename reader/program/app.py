@@ -214,7 +214,7 @@ class _ReaderApp:
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)
         clock = self._equipment.register.clock
         nursery.start_soon(
-            clock.run, self.displays.show_reply, lambda text: self._program.emit("note", text, text=text)
+            clock.run, self.displays.show_reply, lambda text: self._program.emit("clock", text, text=text)
         )
 
     async def read_console(self, *, is_full_screen: bool) -> None:

@@ -118,6 +118,7 @@ def walk(state, screens, abilities, read, context, depth):
         walk(*choose(state, line, following, context), following, read, context, depth - 1)
 
 
+@pytest.mark.proves("C17")
 @pytest.mark.parametrize("roles", [BAR, TILL, BAR | TILL], ids=["bar", "till", "both"])
 def test_every_offered_choice_is_accepted_and_no_text_names_an_absent_method(roles):
     bar, points = starting_points()

@@ -57,6 +57,7 @@ async def stall(tmp_path):
     return made
 
 
+@pytest.mark.proves("C18")
 @pytest.mark.parametrize("wrong_ms", [0, PUBLISHED - 3 * HOUR, PUBLISHED + 70 * 365 * DAY])
 async def test_wrong_clock_warns_and_gives_usual_prices_until_it_is_set(stall, wrong_ms):
     async with stall.started_at(wrong_ms), trio.open_nursery() as nursery:
