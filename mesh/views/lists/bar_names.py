@@ -9,6 +9,7 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from mesh.core.device_name import folded_name
@@ -43,7 +44,8 @@ class BarNames:
             return ()
         names: list[str] = []
         for group in self._groups(cell):
-            candidates = group[::2] if any(part in self for part in group[::2]) else ["".join(group)]
+            is_list = len(group) > 1 and any(part in self for part in group[::2])
+            candidates = group[::2] if is_list else ["".join(group)]
             names += (self._names.get(_key(name), name.strip()) for name in candidates)
         return tuple(dict.fromkeys(filter(None, names)))
 
@@ -74,6 +76,7 @@ class BarNames:
         return f"no enrolled or invited register is called {name!r}{hint}"
 
 
+@lru_cache(maxsize=4096)
 def _key(name: str) -> str:
     """Ignore letter case, and the spaces around commas, which the list's reader drops."""
     return ",".join(map(str.strip, folded_name(name).split(",")))
