@@ -129,13 +129,14 @@ TABLE_ROWS_MAX: Final = 20_000
 """Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
 TABLE_COLUMNS_MAX: Final = 1024
 TABLE_CELLS_MAX: Final = 500_000
-WORKBOOK_CELLS_MAX: Final = 60_000
+WORKBOOK_CELLS_MAX: Final = 40_000
 """Filled cells in all sheets of a workbook. They take longer to read than those of a CSV file."""
 WORKBOOK_XML_BYTES_MAX: Final = 8 * 1024 * 1024
 """Unpacked size of a workbook, without its pictures."""
 WORKBOOK_BYTES_MAX: Final = 32 * 1024 * 1024
 """An .xlsx or .ods file, which may hold pictures. The `_CSV_BYTES_MAX` limits apply to text files."""
-WORKBOOK_PARTS_MAX: Final = 1024
+WORKBOOK_PARTS_MAX: Final = 2048
+"""Files in a workbook's archive, including pictures."""
 PRODUCTS_MAX: Final = 500
 """The price list must fit in one entry."""
 PRICES_CSV_BYTES_MAX: Final = 1024 * 1024

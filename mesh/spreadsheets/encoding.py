@@ -83,7 +83,7 @@ def _oddities(text: str) -> int:
             elif char in _SIGNS:
                 count += before.isalpha() and after.isalpha() and char not in "’´–\u00a0"
             else:
-                count += char == "ƒ" or not (char.isascii() or char.islower())
+                count += char in "ƒπıﬁﬂ" or not (char.isascii() or char.islower())
     return count
 
 

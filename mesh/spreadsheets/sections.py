@@ -98,7 +98,7 @@ def find_headings(sheet: Sheet, name_column: str) -> tuple[dict[int, str], dict[
         below = bisect(entries, line)
         is_set_apart = is_decorated(text) or not names[line]
         is_highlighted = is_set_apart or (capitals_stand_out and text.isupper())
-        if _is_remark(text):
+        if is_remark(text) or not 0 < len(undecorated(text)) <= PRODUCT_NAME_CHARS_MAX:
             remarks[line] = text
         elif below == len(entries):
             if entries and (is_set_apart or ":" in text or (line in after_gap and len(text.split()) > 2)):
@@ -145,12 +145,12 @@ def _lone_rows(sheet: Sheet, name_column: str) -> dict[int, str]:
         for line, cells in sheet.rows
         if (text := lone_text(cells))
         and total_subject(text) != ""
-        and (is_decorated(text) or any(map(str.isalpha, text)))
+        and (is_remark(text) or is_decorated(text) or any(map(str.isalpha, text)))
         and (is_decorated(text) or text.isupper() or not any(cell_at(cells, index) for index in values))
     }
 
 
-def _is_remark(text: str) -> bool:
+def is_remark(text: str) -> bool:
     """Return True for a ruler, a footnote or a sentence."""
-    is_sentence = len(text.split()) > 3 and text.endswith((".", "!"))
-    return is_sentence or text.startswith("* ") or not 0 < len(undecorated(text)) <= PRODUCT_NAME_CHARS_MAX
+    is_ruler = len(text) > 2 and text.isascii() and not any(map(str.isalnum, text))
+    return is_ruler or text.startswith("* ") or (len(text.split()) > 3 and re.search(r"\w\w\w[.!]$", text) is not None)

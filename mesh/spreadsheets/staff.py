@@ -14,7 +14,7 @@ from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
-from mesh.spreadsheets.sections import SkippedRows, is_decorated, lines_after_gap, lone_text, total_subject
+from mesh.spreadsheets.sections import SkippedRows, is_decorated, is_remark, lines_after_gap, lone_text, total_subject
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 
 COLUMNS: Final = ("name", "pin")
@@ -111,6 +111,8 @@ def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
         subject = total_subject(name)
         if line in headings:
             skipped.add("as a heading", line, name)
+        elif name and lone_text(cells) == name and is_remark(name):
+            skipped.add("as a remark", line, name)
         elif subject is not None and (not subject or subject[0].isdigit() or _GROUP_WORDS.search(subject)):
             skipped.add("as a total", line)
         else:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from mesh.core.currency import half_width
 from mesh.core.device_name import check_device_name, folded_name
 from mesh.errors import LocalError
 from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
@@ -40,10 +41,11 @@ def read_stock(
     problems: list[str] = []
     quantities: dict[tuple[str, int], int] = {}
     lines: dict[tuple[str, int], int] = {}
+    split_lines = _split_thousands(sheet, note)
     for line, cells, texts in _delivery_rows(sheet, numbers, spellings, note):
         bar = spellings.setdefault(folded_name(texts["bar"]), texts["bar"])
         product, number = numbers.get(texts["product"].casefold()), _parse_quantity(texts["number"])
-        problem = sheet.misfit(cells) or check_device_name(bar) or _split_thousands(sheet, cells)
+        problem = split_lines.get(line) or sheet.misfit(cells) or check_device_name(bar)
         if problem is not None:
             problems.append(f"{sheet.place(line)}: {problem}")
         elif product is None:
@@ -103,6 +105,7 @@ def _parse_quantity(text: str) -> int | None:
     """Parse a signed quantity. Return None if it is malformed, ambiguous or too large."""
     if is_blank(text):
         return 0
+    text = half_width(text)
     digits = text.lstrip(f"+{DASHES}")
     number = parse_number(digits.lstrip()) if len(text) - len(digits) <= 1 else None
     if number is None or number > STOCK_NUMBER_MAX or number % 1:
@@ -116,17 +119,21 @@ def _quantity_error(text: str) -> str:
     return f"{quoted(text)} is no whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
 
 
-def _split_thousands(sheet: Sheet, cells: Sequence[str]) -> str | None:
-    """Return an error message if the comma of a number like `1,000` has moved its end to the next column."""
+def _split_thousands(sheet: Sheet, note: Note) -> dict[int, str]:
+    """Return an error for each line where the comma of `1,000` evidently split the number, and note doubtful ones."""
     index = sheet.columns["number"]
-    number, rest = cell_at(cells, index), cell_at(cells, index + 1)
-    if (
-        sheet.source.bare_commas
-        and is_ambiguous(f"{number},{rest}")
-        and (rest == "000" or not cell_at(sheet.names, index + 1))
-    ):
-        return f"'{number},{rest}' looks like one number, but its comma separates two columns: write {number}{rest}"
-    return None
+    problems, doubtful = {}, []
+    for line, cells in sheet.rows if sheet.source.bare_commas else ():
+        number, rest = cell_at(cells, index), cell_at(cells, index + 1)
+        if not is_ambiguous(f"{number.lstrip(DASHES)},{rest}"):
+            continue
+        if rest == "000" or not cell_at(sheet.names, index + 1):
+            problems[line] = f"'{number},{rest}' looks like one number, but is in two columns: write {number}{rest}"
+        else:
+            doubtful.append(line)
+    if doubtful:
+        note(f"A comma ends the number, so 1,200 is read as 1: check {sheet.places(doubtful)}.")
+    return problems
 
 
 def _list_error(problems: str) -> BadStock:

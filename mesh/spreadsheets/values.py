@@ -17,6 +17,7 @@ _NUMBER: Final = re.compile(
     r"(?P<whole>[0-9]*|[1-9][0-9]{0,2}(?P<group>[ '\u2019.,])[0-9]{3}(?:(?P=group)[0-9]{3})*)"
     rf"(?:(?P<point>[.,])(?:(?P<decimals>[0-9]+)|[{DASHES}]{{1,2}}))?"
 )
+_SCIENTIFIC: Final = re.compile(r"[0-9](?:[.,][0-9]{1,15})?[Ee][+-]0?[0-9]")
 _FREE: Final = frozenset({"free", "gratis", "kostenlos", "frei", "gratuit", "offert"})
 _YES: Final = frozenset({"y", "yes", "true", "1", "x", "j", "ja", "wahr", "o", "oui", "vrai"})
 _NO: Final = frozenset({"n", "no", "false", "0", "nein", "falsch", "non", "faux"})
@@ -36,6 +37,8 @@ def parse_number(text: str) -> Decimal | None:
     >>> [str(parse_number(text)) for text in ("1'000", "1.234,50", "6.-", "1.000")]
     ['1000', '1234.50', '6', 'None']
     """
+    if _SCIENTIFIC.fullmatch(text):
+        return Decimal(text.replace(",", "."))
     match = None if len(text) > _VALUE_CHARS_MAX or is_ambiguous(text) else _NUMBER.fullmatch(text)
     if match is None or not (match["whole"] or match["decimals"]) or (match["group"] or "none") == match["point"]:
         return None
@@ -56,6 +59,8 @@ def parse_amount(text: str, currency: Currency) -> int:
     """
     if len(text) > _VALUE_CHARS_MAX:
         raise BadAmount(f"{quoted(text)} is not an amount of {currency.code}")
+    if text.startswith("="):
+        raise BadAmount(f"{text!r} is a formula without a result: recalculate the file in the spreadsheet and save it")
     if words_of(text) in _FREE:
         return 0
     bare = currency.strip_symbol(half_width(text).strip())

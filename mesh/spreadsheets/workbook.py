@@ -13,6 +13,7 @@ from mesh.spreadsheets.grid import BadSheet, Grid, Note, check_size, filled_rows
 from mesh.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Layout, format_number, survey_ods, survey_xlsx
 
 _ZIP: Final = b"PK\x03\x04"
+_ZIP_DIRECTORY_ENTRY: Final = b"PK\x01\x02"
 _COMPOUND_FILE: Final = bytes.fromhex("d0cf11e0a1b11ae1")
 """The container of .xls files, and of .xlsx files with a password."""
 _PROTECTED: Final = "the workbook is protected by a password: save a copy without one"
@@ -56,9 +57,11 @@ def read_workbook(data: bytes, note: Note) -> list[Grid]:
 
 def _unpack(data: bytes) -> dict[str, bytes]:
     """Return the archive's XML parts by lower-case name. Pictures stay packed."""
+    if data.count(_ZIP_DIRECTORY_ENTRY) > WORKBOOK_PARTS_MAX:
+        raise BadSheet(f"the workbook has too many sheets and pictures; the limit is {WORKBOOK_PARTS_MAX}")
     with zipfile.ZipFile(io.BytesIO(data)) as archive:
         members = [part for part in archive.infolist() if part.filename.lower().endswith((".xml", ".rels", "mimetype"))]
-        if len(members) > WORKBOOK_PARTS_MAX or sum(part.file_size for part in members) > WORKBOOK_XML_BYTES_MAX:
+        if sum(part.file_size for part in members) > WORKBOOK_XML_BYTES_MAX:
             raise BadSheet(
                 f"the workbook is too large when unpacked; the limit is {WORKBOOK_XML_BYTES_MAX // 2**20} MiB, "
                 "so copy the list to a new workbook"

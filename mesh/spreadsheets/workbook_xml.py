@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import ROUND_HALF_UP, Decimal
 from typing import Final
 from xml.etree.ElementTree import Element, fromstring, iterparse
 
 from mesh.limits import WORKBOOK_CELLS_MAX
-from mesh.spreadsheets.grid import BadSheet, check_size
+from mesh.spreadsheets.grid import BadSheet
 
 XLSX_WORKBOOK: Final = "xl/workbook.xml"
 ODS_CONTENT: Final = "content.xml"
@@ -96,11 +96,13 @@ def survey_xlsx(parts: Mapping[str, bytes]) -> dict[str, Layout]:
     """Return the layout of each sheet by name. Raises `BadSheet` if the sheets are too large."""
     targets = {link.get("Id"): link.get("Target", "") for link in fromstring(parts["xl/_rels/workbook.xml.rels"])}
     formats, budget = _xlsx_formats(parts.get("xl/styles.xml", b"<none/>")), _Budget()
-    layouts = {}
-    for sheet in fromstring(parts[XLSX_WORKBOOK]).iterfind("{*}sheets/{*}sheet"):
+    workbook, layouts = fromstring(parts[XLSX_WORKBOOK]), {}
+    # Programs that cannot calculate formulas store no result, or a zero and a request to calculate on opening.
+    no_results = {"", "0"} if workbook.find("{*}calcPr[@fullCalcOnLoad='1']") is not None else {""}
+    for sheet in workbook.iterfind("{*}sheets/{*}sheet"):
         (target,) = (targets[value] for key, value in sheet.items() if key.endswith("}id"))
         path = "xl/" + target.removeprefix("/").removeprefix("xl/")
-        layouts[sheet.attrib["name"]] = _xlsx_sheet(parts[path.lower()], formats, budget)
+        layouts[sheet.attrib["name"]] = _xlsx_sheet(parts[path.lower()], formats, no_results, budget)
     return layouts
 
 
@@ -115,7 +117,7 @@ def _xlsx_formats(xml: bytes) -> dict[str, str]:
     return {str(index): codes.get(style.get("numFmtId", ""), "") for index, style in enumerate(used)}
 
 
-def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], budget: _Budget) -> Layout:
+def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], no_results: Collection[str], budget: _Budget) -> Layout:
     layout, row = Layout(), -1
     for element in _elements(xml, ("}row", "}mergeCell")):
         if element.tag.endswith("}mergeCell"):
@@ -131,12 +133,13 @@ def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], budget: _Budget) -> Layo
                 continue
             budget.add(layout, row + 1, column + 1, 1)
             kind, value = cell.get("t", "n"), cell.findtext(f"{namespace}v")
-            if kind == "e":
+            formula = cell.findtext(f"{namespace}f")
+            if formula is not None and (value is None or (kind == "n" and value in no_results)):
+                layout.shown[row, column] = f"={formula}"
+            elif kind == "e":
                 layout.shown[row, column] = value or "#N/A"
             elif kind == "n" and value:
                 layout.show_number(row, column, value, formats.get(cell.get("s", "0"), ""))
-            elif (value is None or kind == "n") and (formula := cell.findtext(f"{namespace}f")) is not None:
-                layout.shown[row, column] = f"={formula}"  # written by a program that did not calculate it
     return layout
 
 
@@ -191,10 +194,7 @@ def _count(element: Element, name: str) -> int:
 
 def _elements(xml: bytes, tag_endings: tuple[str, ...]) -> Iterator[Element]:
     """Yield the complete elements with these tags, and free each one afterwards."""
-    count = 0
     for _, element in iterparse(io.BytesIO(xml)):
         if element.tag.endswith(tag_endings):
             yield element
-            count += len(element) > 0
-            check_size(count, 0)
             element.clear()
