@@ -24,9 +24,10 @@ from gateway.fiscal.reset import reset_register, unsent_rows
 from gateway.fiscal.runner import AgentEvents, run_agent
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
-from mesh.commands.options import FILE
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.options import FILE, decimal_comma_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.certificate import parse_venue_root
+from mesh.core.csv_export import NumberCell, format_csv
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
@@ -147,7 +148,8 @@ def status(directory: Path, *, as_json: bool) -> None:
 @click.argument("register")
 @directory_option
 @click.option("--unsent", type=FILE, help="Write the sales that the accountant has to declare to this new file.")
-def reset(register: str, directory: Path, unsent: Path | None) -> None:
+@decimal_comma_option
+def reset(register: str, directory: Path, unsent: Path | None, decimal_comma: bool) -> None:
     """Give REGISTER a new system after its sales have gone unsent for a day. Stop the agent first.
 
     The API rejects older sales. The old system is decommissioned, and its unsent sales are listed here and in every
@@ -162,22 +164,23 @@ def reset(register: str, directory: Path, unsent: Path | None) -> None:
             work = partial(reset_register, directory, identity.root, outbox, register, provisioner)
             result = run_exclusively(directory, identity.root, outbox, work)
             zone = service.load_register_config(outbox, result.system, identity.root).zone
-        lines = [
-            f"{number},{format_timestamp(time_ms, zone)},{format_euros(minor)}"
+        rows = [
+            (number, format_timestamp(time_ms, zone), NumberCell(format_euros(minor)))
             for number, time_ms, minor in unsent_rows(result.unsent)
         ]
+        table = format_csv([("receipt", "time", "with VAT"), *rows], decimal_comma=decimal_comma, newline="\n")
         if unsent is not None:
-            write_new_file(unsent, "\n".join(["receipt,time,with VAT", *lines, ""]).encode())
+            write_new_file(unsent, table.encode())
         else:
-            for line in lines:
-                echo(line)
-        echo(f"{register} continues with a new system. {len(lines)} sales are left for the accountant to declare")
+            echo_lines(table.splitlines()[1:])
+        echo(f"{register} continues with a new system. {len(rows)} sales are left for the accountant to declare")
 
 
 @fiscal.command()
 @click.argument("file", type=FILE)
 @directory_option
-def export(file: Path, directory: Path) -> None:
+@decimal_comma_option
+def export(file: Path, directory: Path, decimal_comma: bool) -> None:
     """Write a ZIP archive for the tax office to the new file FILE. Works while the agent runs.
 
     The archive contains signed sales, closings, and API requests and responses. Keep it for six years with the venue's
@@ -186,7 +189,8 @@ def export(file: Path, directory: Path) -> None:
     with exit_on_error(), open_outbox_read_only(directory) as outbox:
         require_absent(file)
         zone = outbox.fact(service.ZONE) or "Europe/Paris"
-        data = build_export(directory, load_identity(directory).root, outbox, zone, SYSTEM_RUNTIME.unix_ms())
+        root, now_ms = load_identity(directory).root, SYSTEM_RUNTIME.unix_ms()
+        data = build_export(directory, root, outbox, zone, now_ms, decimal_comma=decimal_comma)
         write_new_file(file, data)
     echo(f"{file} has {len(data):,} bytes. Check it with: tapmesh fiscal check {file} --root {directory / ROOT_FILE}")
 

@@ -13,6 +13,7 @@ from itertools import groupby
 
 from gateway.fiscal.formats import format_euros, format_percentage, format_timestamp
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.csv_export import NumberCell
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
 from mesh.entries.sale import LineKind, SaleBody
@@ -66,10 +67,10 @@ def sale_rows(
         refunded_receipt = numbers.get((author.serial, sale.about), "")
         for position, line in enumerate(sale.order.lines, 1):
             product = names.get((sale.order.catalogue, line.product), "Tip" if line.kind is LineKind.TIP else "")
-            rate = "" if line.rate is None else format_percentage(line.rate)
+            rate = NumberCell("" if line.rate is None else format_percentage(line.rate))
             net = line.gross_minor if line.net_minor is None else line.net_minor
-            prices = map(format_euros, (line.unit_minor, line.discount_minor))
-            totals = map(format_euros, (net, line.gross_minor))
+            prices = map(_euros, (line.unit_minor, line.discount_minor))
+            totals = map(_euros, (net, line.gross_minor))
             yield (*receipt, position, product, line.quantity, *prices, rate, *totals, refunded_receipt, entry.id.hex())
 
 
@@ -120,7 +121,11 @@ def _closing_row(period: _Period, perpetual: PerpetualTotals) -> tuple[object, .
     )
     return (
         *(period.author.name, f"{period.author.serial:x}", period.name, len(numbers), min(numbers), max(numbers)),
-        format_euros(total.gross_minor),
+        _euros(total.gross_minor),
         by_rate,
-        *map(format_euros, (total.vat_minor, perpetual.total_minor, perpetual.absolute_minor)),
+        *map(_euros, (total.vat_minor, perpetual.total_minor, perpetual.absolute_minor)),
     )
+
+
+def _euros(minor: int) -> NumberCell:
+    return NumberCell(format_euros(minor))

@@ -7,7 +7,7 @@ closings.csv        daily, monthly and yearly totals per register, derived from 
 records.jsonl       fiscal API requests and responses
 declared.csv        sales that the API accepted, according to the agent
 left.csv            sales that were rejected or never submitted, for the accountant to declare
-about.json          format, time zone and creation time
+about.json          format, decimal separator, time zone and creation time
 ==================  ====================================================================================
 """
 
@@ -17,9 +17,10 @@ import csv
 import json
 import zipfile
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache, partial
 from io import BytesIO
 from pathlib import Path
 from typing import Any, Final
@@ -34,15 +35,20 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.rows import LogRow
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
+from mesh.core.csv_export import NameCell, csv_delimiter, encode_csv, escape_formula
 from mesh.core.entry import Entry, decode_entry, verify_signature
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.core.text import encode_csv, escape_formula
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 
-_FORMAT: Final = 2
-"""Format 1 had no declared.csv, restarted the perpetual totals with each certificate, and did not escape formulas."""
+_NAME_ESCAPES: Final[Mapping[int, Callable[[str], str]]] = {1: str, 2: escape_formula, 3: NameCell}
+"""How each format of the archive writes names.
+
+Format 1 had no declared.csv, and restarted the perpetual totals with each certificate. Format 3 also escapes names that
+look like numbers or dates, and may have decimal commas. Format 2 is still written where it gives the same tables, so
+that released versions can check the archive.
+"""
 _POSITION_COLUMNS: Final = ("certificate", "receipt", "log", "seq")
 _UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 
@@ -63,26 +69,33 @@ class ExportSummary:
     """Other sales that the agent lists as accepted, for example because a takeover found them at the API."""
 
 
-def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int) -> bytes:
+def build_export(
+    directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int, *, decimal_comma: bool = False
+) -> bytes:
     """Return the ZIP archive. Safe to call while the settlement service runs."""
     with locate_ledger(directory, root).read_rows() as rows:
         logs = [log for log in rows.held(LogRow) if _is_exported(parse_genesis(log.genesis, root))]
         entries = [data for log in logs for _, data in rows.entries(log.number)]
     columns = ("key", "system", "sent_ms", "tries", "headers", "body", "status", "answer", "trace", "answered_ms")
     requests = [dict(zip(columns, (*row[:5], row[5].decode(), *row[6:]), strict=True)) for row in outbox.requests()]
+    verified = _verify_entries(entries, root)
+    about: dict[str, Any] = {"format": 2, "time_zone": zone, "written_ms": now_ms}
+    names = {*verified.names.values(), *(signed.author.name for signed in verified.sales)}
+    if decimal_comma or any(NameCell(name) != escape_formula(name) for name in names):
+        about |= {"format": 3, "decimal_comma": decimal_comma}
     buffer = BytesIO()
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as file:
-        file.writestr("about.json", json.dumps({"format": _FORMAT, "time_zone": zone, "written_ms": now_ms}))
+        file.writestr("about.json", json.dumps(about))
         file.writestr("entries.jsonl", _json_lines({"entry": b64encode(data).decode()} for data in entries))
-        for name, table in _build_tables(_verify_entries(entries, root), zone, _FORMAT).items():
+        for name, table in _build_tables(verified, about).items():
             file.writestr(name, table)
         file.writestr("records.jsonl", _json_lines(requests))
-        for name, table in _outcome_tables(outbox.sales(), ZoneInfo(zone)).items():
-            file.writestr(name, table)
+        for name, outcomes in _outcome_tables(outbox.sales(), ZoneInfo(zone)).items():
+            file.writestr(name, encode_csv(outcomes, decimal_comma=decimal_comma))
     return buffer.getvalue()
 
 
-def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[str, bytes]:
+def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[str, list[Sequence[object]]]:
     declared, left = [], []
     for sale in (sale for sale in processed if not sale.copy):
         position = (f"{sale.serial:x}", sale.receipt, sale.log_id.hex(), sale.seq)
@@ -91,8 +104,8 @@ def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[
         else:
             left.append((*position, format_timestamp(sale.at_ms, zone), escape_formula(sale.rejection)))
     return {
-        "declared.csv": _csv((*_POSITION_COLUMNS, "record"), declared),
-        "left.csv": _csv((*_POSITION_COLUMNS, "given up at", "rejection"), left),
+        "declared.csv": [(*_POSITION_COLUMNS, "record"), *declared],
+        "left.csv": [(*_POSITION_COLUMNS, "given up at", "rejection"), *left],
     }
 
 
@@ -103,16 +116,17 @@ def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
             if sum(member.file_size for member in file.infolist()) > _UNPACKED_BYTES_MAX:
                 raise BadExport("the unpacked archive would be too large for an export")
             about = {"format": 1} | json.loads(file.read("about.json"))
-            if about["format"] not in {1, _FORMAT}:
+            if about["format"] not in _NAME_ESCAPES:
                 raise BadExport("the archive has an unknown format: check it with a newer version of tapmesh")
             entries = [b64decode(json.loads(line)["entry"]) for line in file.read("entries.jsonl").splitlines()]
             verified = _verify_entries(entries, root)
-            for name, table in _build_tables(verified, about["time_zone"], about["format"]).items():
+            for name, table in _build_tables(verified, about).items():
                 if file.read(name) != table:
                     raise BadExport(f"{name} does not match the signed entries: somebody changed it")
             accepted = _accepted_sources(map(json.loads, file.read("records.jsonl").splitlines()))
             listed = "" if about["format"] == 1 else file.read("declared.csv").decode("utf-8-sig")
-            known = {f"{row['log']}/{row['seq']}/1" for row in csv.DictReader(listed.splitlines())}
+            rows = csv.DictReader(listed.splitlines(), delimiter=csv_delimiter(decimal_comma=_has_decimal_comma(about)))
+            known = {f"{row['log']}/{row['seq']}/1" for row in rows}
     except (zipfile.BadZipFile, csv.Error, KeyError, TypeError, ValueError, EOFError) as error:
         raise BadExport(f"this is not a complete archive from 'tapmesh fiscal export': {error}") from error
     sources = {f"{signed.entry.log_id.hex()}/{signed.entry.seq}/1" for signed in verified.sales}
@@ -177,19 +191,21 @@ def _collect_entry(verified: _VerifiedSales, genesis: Genesis, entry: Entry, see
         verified.names.update({(prices.digest, product.number): product.name for product in prices.products})
 
 
-def _build_tables(verified: _VerifiedSales, zone: str, archive_format: int) -> dict[str, bytes]:
-    escape = str if archive_format == 1 else escape_formula
+def _build_tables(verified: _VerifiedSales, about: Mapping[str, Any]) -> dict[str, bytes]:
+    """Derive the tables from the entries, in the format that about.json states."""
+    escape, zone = cache(_NAME_ESCAPES[about["format"]]), ZoneInfo(about["time_zone"])
+    encode = partial(encode_csv, decimal_comma=_has_decimal_comma(about))
     names = {key: escape(name) for key, name in verified.names.items()}
-    sales = sale_rows(verified.sales, names, ZoneInfo(zone))
-    closings = closing_rows(verified.sales, ZoneInfo(zone), per_certificate=archive_format == 1)
+    sales = sale_rows(verified.sales, names, zone)
+    closings = closing_rows(verified.sales, zone, per_certificate=about["format"] == 1)
     return {
-        name: _csv(columns, ((escape(str(register)), *cells) for register, *cells in rows))
+        name: encode([columns, *((escape(str(register)), *cells) for register, *cells in rows)])
         for name, columns, rows in (("sales.csv", SALE_COLUMNS, sales), ("closings.csv", CLOSING_COLUMNS, closings))
     }
 
 
-def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
-    return encode_csv([columns, *rows])
+def _has_decimal_comma(about: Mapping[str, Any]) -> bool:
+    return about.get("decimal_comma") is True
 
 
 def _json_lines(values: Iterable[object]) -> bytes:

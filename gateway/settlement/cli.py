@@ -25,9 +25,10 @@ from gateway.settlement.show import format_ledger
 from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.store import LedgerStore
 from mesh.commands.inspection import format_time
+from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.core.text import encode_csv
+from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.port import open_monitor
@@ -35,7 +36,7 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType, metrics_option
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_text import TEST_EVENT
-from mesh.shell.system.files import require_absent, write_new_file
+from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -167,16 +168,17 @@ def show(directory: Path, as_json: bool) -> None:
 @click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each device and hour to this file.")
 @click.option("--wristbands", "to_wristbands", type=_NEW_FILE, help="Write each wristband's balance to this file.")
 @click.option("--products", "to_products", type=_NEW_FILE, help="Write sales by product to this file.")
-def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | None, to_products: Path | None) -> None:
+@decimal_comma_option
+def show_takings(
+    directory: Path, to_csv: Path | None, to_wristbands: Path | None, to_products: Path | None, decimal_comma: bool
+) -> None:
     """Show takings by device, hour and product. Works while the service runs.
 
     Each bar is owed its wristband and voucher sales, less its refunds. Hours follow the devices' clocks, in this
     machine's time zone.
     """
     with exit_on_error():
-        for path in (to_csv, to_wristbands, to_products):
-            if path is not None:
-                require_absent(path)
+        check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
         with _locate(directory).read() as ledger:
             config = ledger.document()
             if config is None:
@@ -192,12 +194,12 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
             echo_lines(takings_report.product_lines(report.products, currency))
             echo_lines(finality.lines())
             if to_products is not None:
-                _write_csv(to_products, takings_report.product_rows(report.products, currency), finality)
+                _write_csv(to_products, takings_report.product_rows(report.products, currency), finality, decimal_comma)
             if to_csv is not None:
-                _write_csv(to_csv, takings_report.takings_rows(report, currency, _format_hour), finality)
+                _write_csv(to_csv, takings_report.takings_rows(report, currency, _format_hour), finality, decimal_comma)
             if to_wristbands is not None:
                 rows = takings_report.wristband_rows(ledger.wristband_balances(), currency)
-                _write_csv(to_wristbands, rows, finality)
+                _write_csv(to_wristbands, rows, finality, decimal_comma)
 
 
 @settlement.command("stock")
@@ -205,15 +207,14 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
 @_JSON
 @click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each product at each bar to this file.")
 @click.option("--sales", "to_sales", type=_NEW_FILE, help="Write each sale and shop order to this file, by receipt.")
-def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Path | None) -> None:
+@decimal_comma_option
+def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Path | None, decimal_comma: bool) -> None:
     """Show the remaining and oversold stock at each bar. Works while the service runs.
 
     Remaining stock is deliveries ('tapmesh stock deliver') less the bar's sales and online shop orders.
     """
     with exit_on_error():
-        for path in (to_csv, to_sales):
-            if path is not None:
-                require_absent(path)
+        check_csv_outputs(to_csv, to_sales, decimal_comma=decimal_comma)
         with _locate(directory).read() as ledger:
             if not ledger.is_up_to_date:
                 raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
@@ -223,13 +224,13 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         else:
             echo_lines((*stock_lines(stocks, incomplete_bars), *finality.lines()))
         if to_csv is not None:
-            _write_csv(to_csv, stock_rows(stocks), finality)
+            _write_csv(to_csv, stock_rows(stocks), finality, decimal_comma)
         if to_sales is not None:
-            _write_csv(to_sales, withdrawal_rows(stocks), finality)
+            _write_csv(to_sales, withdrawal_rows(stocks), finality, decimal_comma)
 
 
-def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality) -> None:
-    write_new_file(path, encode_csv(finality.mark_rows(table)))
+def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality, decimal_comma: bool) -> None:
+    write_new_file(path, encode_csv(finality.mark_rows(table), decimal_comma=decimal_comma))
 
 
 @cache

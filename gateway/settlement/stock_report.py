@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from gateway.settlement.stock import ProductStock
-from mesh.core.text import escape_formula
+from mesh.core.csv_export import NameCell
 from mesh.shell.service.status_text import truncate
 
 _NAME_CHARS: Final = 24
@@ -34,7 +34,7 @@ def stock_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
     """Yield a CSV header and a row per bar and product."""
     yield ("bar", "product", "delivered", "sold", "shop", "left", "oversold", "by")
     for stock in stocks:
-        yield escape_formula(stock.bar), escape_formula(stock.product), *_quantities(stock), _format_oversold(stock)
+        yield NameCell(stock.bar), NameCell(stock.product), *_quantities(stock), _format_oversold(stock)
 
 
 def withdrawal_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
@@ -42,8 +42,8 @@ def withdrawal_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | i
     yield ("bar", "product", "receipt", "order", "number", "not there")
     for stock in stocks:
         for (buyer, quantity), shortfall in zip(stock.line, stock.lacked, strict=True):
-            receipt, order = (buyer, "") if isinstance(buyer, int) else ("", escape_formula(buyer))
-            yield escape_formula(stock.bar), escape_formula(stock.product), receipt, order, quantity, shortfall
+            receipt, order = (buyer, "") if isinstance(buyer, int) else ("", NameCell(buyer))
+            yield NameCell(stock.bar), NameCell(stock.product), receipt, order, quantity, shortfall
 
 
 def stock_report(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> dict[str, object]:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from gateway.settlement.takings import ProductTotals, Takings, TakingsReport, sum_takings
+from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
-from mesh.core.text import escape_formula
 from mesh.entries.payment_methods import takings_columns
 from mesh.shell.service.status_text import truncate
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
@@ -95,7 +95,7 @@ def product_rows(products: ProductTotals, currency: Currency) -> Iterator[Sequen
     """Yield a CSV header and a row per product."""
     yield ("product", "number", "amount", "net", "VAT")
     for name, total in sorted(products.by_name.items()):
-        yield escape_formula(name), total.quantity, *amount_cells(total, currency)
+        yield NameCell(name), total.quantity, *amount_cells(total, currency)
 
 
 def takings_rows(
@@ -107,7 +107,7 @@ def takings_rows(
     for (serial, start_ms), takings in sorted(report.hours.items(), key=lambda item: (item[0][1], item[0][0])):
         others = (takings.by_method[method] for method in methods)
         amounts = _format_all((*_amounts(takings), *others, *_extras(takings)), currency)
-        yield [escape_formula(report.devices[serial].name), format_hour(start_ms), takings.sales, *amounts]
+        yield [NameCell(report.devices[serial].name), format_hour(start_ms), takings.sales, *amounts]
 
 
 def wristband_rows(balances: Mapping[bytes, int], currency: Currency) -> Iterator[Sequence[str]]:

@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.system.files import require_absent
 
 DIRECTORY = DeviceDirectory()
 EXISTING_DIRECTORY = click.Path(path_type=Path, file_okay=False, exists=True)
@@ -16,6 +17,11 @@ existing_dir_option = click.option(
     "--dir", "directory", type=EXISTING_DIRECTORY, required=True, help="Device directory."
 )
 out_option = click.option("--out", type=FILE, required=True, help="Output file; must not exist yet.")
+decimal_comma_option = click.option(
+    "--decimal-comma",
+    is_flag=True,
+    help="Write CSV with semicolons and decimal commas, for German and French spreadsheets.",
+)
 interface_option = click.option("--interface", help="Use only the network interface with this IPv4 address.")
 signer_option = click.option(
     "--signer",
@@ -23,3 +29,11 @@ signer_option = click.option(
     help="Generate the signing key inside a PKCS #11 token, for example "
     "'pkcs11:token=bar-a?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=/etc/tapmesh/pin'.",
 )
+
+
+def check_csv_outputs(*paths: Path | None, decimal_comma: bool) -> None:
+    """Refuse to overwrite a file, and refuse `--decimal-comma` if no CSV file is requested."""
+    if decimal_comma and not any(paths):
+        raise click.UsageError("--decimal-comma applies only to CSV files: name one, for example with --csv.")
+    for path in filter(None, paths):
+        require_absent(path)

@@ -10,16 +10,16 @@ from typing import Final
 import click
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json, resolve_device_directory
-from mesh.commands.options import FILE
+from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.core.csv_export import encode_csv
 from mesh.core.currency import Currency
-from mesh.core.text import encode_csv
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
 from mesh.shell.service.status_text import truncate
 from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, ReportedDay, read_journals
 from mesh.shell.storage.stored_finality import read_finality
-from mesh.shell.system.files import require_absent, write_new_file
+from mesh.shell.system.files import write_new_file
 from mesh.views.night.provisional import Finality
 from mesh.views.register import z_report
 from mesh.views.register.sales import (
@@ -50,9 +50,16 @@ class NoSuchZReport(LocalError):
 @click.option(
     "--csv", "to_csv", type=FILE, help="Export to a new CSV file, by day, hour, product, VAT rate and payment method."
 )
+@decimal_comma_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per day.")
 def report(
-    place: Path | None, directory: Path | None, name: str | None, number: int | None, to_csv: Path | None, as_json: bool
+    place: Path | None,
+    directory: Path | None,
+    name: str | None,
+    number: int | None,
+    to_csv: Path | None,
+    decimal_comma: bool,
+    as_json: bool,
 ) -> None:
     """Show a register's takings per day, and the latest day by product, VAT rate and hour.
 
@@ -69,8 +76,7 @@ def report(
     """
     with exit_on_error():
         path = resolve_device_directory(place, directory)
-        if to_csv is not None:
-            require_absent(to_csv)
+        check_csv_outputs(to_csv, decimal_comma=decimal_comma)
         logs = read_journals(path, name, _format_hour)
         finality = read_finality(path)
         for journal in logs.journals:
@@ -81,7 +87,7 @@ def report(
         if number is None and not as_json:  # A signed Z report is final, and is checked against its entries.
             echo_lines(finality.lines())
         if to_csv is not None:
-            write_new_file(to_csv, encode_csv(finality.mark_rows(_csv_rows(logs))))
+            write_new_file(to_csv, encode_csv(finality.mark_rows(_csv_rows(logs)), decimal_comma=decimal_comma))
             if not as_json:
                 echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)

@@ -7,11 +7,13 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.options import FILE, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, exit_on_error
+from mesh.core.csv_export import format_csv
 from mesh.limits import VOUCHERS_MAX
 from mesh.shell.office.lists import make_vouchers
 from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.register.sales import format_plain_amount
 from mesh.views.register.voucher_number import group_digits
 
 
@@ -20,7 +22,8 @@ from mesh.views.register.voucher_number import group_digits
 @click.argument("worth")
 @venue_option
 @click.option("--out", type=FILE, required=True, help="CSV file to create, for printing the vouchers.")
-def vouchers(count: int, worth: str, venue: Path, out: Path) -> None:
+@decimal_comma_option
+def vouchers(count: int, worth: str, venue: Path, out: Path, decimal_comma: bool) -> None:
     """Generate COUNT single-use paper vouchers with the face value WORTH.
 
     Registers validate voucher numbers offline. Print each number as digits, and as a barcode if registers have
@@ -34,9 +37,9 @@ def vouchers(count: int, worth: str, venue: Path, out: Path) -> None:
         require_absent(out)
         issued = trio.run(make_vouchers, venue, count, worth)
         face_value = issued.currency.format(issued.worth_minor)
-        amount = face_value.removeprefix(f"{issued.currency.code} ")
-        rows = ["number,worth", *(f"{group_digits(number)},{amount}" for number in issued.numbers)]
-        write_new_file(out, "\r\n".join([*rows, ""]).encode(), private=True)
+        amount = format_plain_amount(issued.worth_minor, issued.currency)
+        rows = [("number", "worth"), *((group_digits(number), amount) for number in issued.numbers)]
+        write_new_file(out, format_csv(rows, decimal_comma=decimal_comma).encode(), private=True)
     echo(
         f"{count} vouchers of {face_value} are in {out}, {issued.currency.format(count * issued.worth_minor)} in total."
     )

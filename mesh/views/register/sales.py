@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
 
+from mesh.core.csv_export import NameCell, NumberCell
 from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.core.text import escape_formula
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
@@ -100,9 +100,9 @@ def sales_rows(
     """Yield a day's rows under the heading :data:`COLUMNS`. `z` is None while the day is open."""
     for group, sold in sorted(totals.items()):
         date, _, hour = group.hour.partition(" ")
-        rate = "" if group.rate < 0 else f"{group.rate / 100:g}"
-        labels = (group.kind, escape_formula(group.product), rate, PAYMENT_LABELS[group.tender].lower())
-        yield (escape_formula(register), z or "", date, hour, *labels, sold.quantity, *amount_cells(sold, currency))
+        rate = NumberCell("" if group.rate < 0 else f"{group.rate / 100:g}")
+        labels = (group.kind, NameCell(group.product), rate, PAYMENT_LABELS[group.tender].lower())
+        yield (NameCell(register), z or "", date, hour, *labels, sold.quantity, *amount_cells(sold, currency))
 
 
 def amount_cells(total: SalesTotal, currency: Currency) -> tuple[str, str, str]:
@@ -113,13 +113,13 @@ def amount_cells(total: SalesTotal, currency: Currency) -> tuple[str, str, str]:
     return gross, format_plain_amount(total.net_minor, currency), format_plain_amount(total.vat_minor, currency)
 
 
-def format_plain_amount(amount_minor: int, currency: Currency) -> str:
+def format_plain_amount(amount_minor: int, currency: Currency) -> NumberCell:
     """Format an amount without the currency code.
 
     >>> format_plain_amount(-650, Currency("EUR", 2))
     '-6.50'
     """
-    return currency.format(amount_minor).removeprefix(f"{currency.code} ")
+    return NumberCell(currency.format(amount_minor).removeprefix(f"{currency.code} "))
 
 
 # -- Adapters for programs that work with decoded sales ------------------------------------------------------------

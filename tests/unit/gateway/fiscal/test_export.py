@@ -41,13 +41,13 @@ class Books:
         log.time_ms = NOON_MS + after_ms
         log.append(Kind.SALE, sale.encode())
 
-    def export(self, processed=()):
+    def export(self, processed=(), **options):
         with closing(SqliteLedger(self.directory / DATABASE_FILE, self.venue.root)) as ledger:
             for log in self.logs:
                 ledger.accept([OfferedBatch(*item) for item in log.runs()])
         with open_outbox(self.directory) as outbox:
             outbox.save_chain(Chain("system"), processed)
-            return build_export(self.directory, self.venue.root, outbox, "Europe/Paris", NOON_MS)
+            return build_export(self.directory, self.venue.root, outbox, "Europe/Paris", NOON_MS, **options)
 
 
 @pytest.fixture
@@ -55,9 +55,9 @@ def books(tmp_path):
     return Books(tmp_path)
 
 
-def table(archive, name):
+def table(archive, name, delimiter=","):
     with zipfile.ZipFile(BytesIO(archive)) as file:
-        return list(csv.DictReader(file.read(name).decode("utf-8-sig").splitlines()))
+        return list(csv.DictReader(file.read(name).decode("utf-8-sig").splitlines(), delimiter=delimiter))
 
 
 def with_file(archive, name, text):
@@ -142,10 +142,34 @@ def test_register_name_is_not_a_formula(books):
         assert {(row["register"], row["with VAT"]) for row in table(archive, name)} == {("'=Bar", "-1.00")}
 
 
+def test_archive_with_decimal_commas_passes_and_detects_changes(books):
+    log = books.register("1.5")
+    books.sell(log, -150)
+    known = [ProcessedSale(b"1", 1, log.log_id, 1, 1, "system", "record", 0)]
+    archive = books.export(known, decimal_comma=True)
+    for name in ("sales.csv", "closings.csv"):
+        assert {(row["register"], row["with VAT"]) for row in table(archive, name, ";")} == {("'1.5", "-1,50")}
+    assert check_export(archive, books.venue.root).recovered == 1
+    with zipfile.ZipFile(BytesIO(archive)) as file:
+        changed = file.read("sales.csv").replace(b"-1,50", b"-1,40")
+    with pytest.raises(BadExport, match="does not match"):
+        check_export(with_file(archive, "sales.csv", changed), books.venue.root)
+
+
+@pytest.mark.parametrize(("register", "cell", "archive_format"), [("=Bar", "'=Bar", 2), ("007", "'007", 3)])
+def test_archive_has_the_oldest_format_that_keeps_its_names(books, register, cell, archive_format):
+    books.sell(books.register(register), 100)
+    archive = books.export()
+    with zipfile.ZipFile(BytesIO(archive)) as file:
+        assert json.loads(file.read("about.json"))["format"] == archive_format
+    assert [row["register"] for row in table(archive, "sales.csv")] == [cell]
+    assert check_export(archive, books.venue.root).sales == 1
+
+
 @pytest.mark.parametrize(
     ("name", "text", "error"),
     [
-        ("about.json", '{"format": 3, "time_zone": "UTC"}', "unknown format"),
+        ("about.json", '{"format": 4, "time_zone": "UTC"}', "unknown format"),
         ("about.json", "[]", "not a complete archive"),
         ("records.jsonl", '{"body": "{}"}', "not a complete archive"),
         ("declared.csv", "a\nb", "not a complete archive"),
