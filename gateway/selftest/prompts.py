@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import os
 import select
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from mesh.core.text import LineDecoder
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 from mesh.limits import COMMAND_BYTES_MAX
@@ -87,19 +89,18 @@ class OperatorInput:
     """A line reader for standard input, with timeouts."""
 
     def __init__(self) -> None:
-        self._buffer = b""
+        self._decoder, self._lines = LineDecoder(COMMAND_BYTES_MAX), deque[str]()
 
     def read_line(self, timeout_s: float | None = None) -> str | None:
         """Return the next line in lower case, or None on timeout."""
-        while b"\n" not in self._buffer:
+        while not self._lines:
             if not select.select([STANDARD_INPUT], [], [], timeout_s)[0]:
                 return None
             data = os.read(STANDARD_INPUT, _READ_BYTES)
             if not data:
                 raise OperatorInputClosed("standard input has ended: run this command in a terminal")
-            self._buffer = self._buffer[-COMMAND_BYTES_MAX:] + data
-        line, _, self._buffer = self._buffer.partition(b"\n")
-        return line.decode("utf-8", "replace").strip().lower()
+            self._lines += self._decoder.feed(data)
+        return self._lines.popleft().lower()
 
     def discard_pending(self) -> None:
         """Discard type-ahead, so that it is not mistaken for the reply to the next prompt."""

@@ -13,12 +13,11 @@ import click
 
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
-from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.replication.frontier import entry_count
 from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
-from mesh.shell.system.files import read_file, write_new_file
+from mesh.shell.system.files import read_text_file, write_new_file
 
 
 @click.group()
@@ -45,7 +44,7 @@ def poster_command(settings: Path, out: Path) -> None:
     from mesh.courier.poster import render_poster  # noqa: PLC0415
 
     with exit_on_error():
-        text = decode_text(read_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings"))
+        text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")
         write_new_file(out, render_poster(text).encode("utf-8"))
     echo(f"{out}: print it, and hang it up at every bar")
 

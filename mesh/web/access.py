@@ -10,11 +10,12 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Final
 
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.shell.system.files import read_private_file, write_new_file
 
 TOKEN_BYTES: Final = 16
-_TOKEN_FILE_BYTES_MAX: Final = 64
+_TOKEN_FILE_BYTES_MAX: Final = 256
 
 
 def new_token() -> str:
@@ -25,7 +26,8 @@ def load_or_create_token(path: Path, meaning: str) -> str:
     """Return the token in a private file, so that an open page can reconnect after a restart."""
     if not path.exists():
         write_new_file(path, new_token().encode("ascii"), private=True)
-    token = read_private_file(path, bytes_max=_TOKEN_FILE_BYTES_MAX, meaning=meaning).decode("ascii", "replace").strip()
+    data = read_private_file(path, bytes_max=_TOKEN_FILE_BYTES_MAX, meaning=meaning)
+    token = decode_text(data, errors="replace").strip()
     if not token:
         raise LocalError(f"{path} ({meaning}) is empty. Delete the file, and the next start creates a new one")
     return token

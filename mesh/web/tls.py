@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 
 from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.shell.system.pem import PEM_BYTES_MAX, load_cert_chain, plain_pem
 
 CERTIFICATE_DAYS: Final = 397
 """Some browsers reject certificates with a longer validity."""
@@ -23,7 +24,7 @@ CERTIFICATE_DAYS: Final = 397
 def self_signed_context(path: Path, host: str, name: str) -> ssl.SSLContext:
     """Return a server context for `host`, whose certificate and key are kept in `path`. `name` is the common name."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(_ensure_certificate(path, host, name))
+    load_cert_chain(context, _ensure_certificate(path, host, name), path)
     return context
 
 
@@ -35,7 +36,8 @@ def _ensure_certificate(path: Path, host: str, name: str) -> Path:
     except ValueError:
         alternative = x509.DNSName(host)
     if path.exists():
-        existing = x509.load_pem_x509_certificate(read_private_file(path, bytes_max=8192, meaning="a TLS certificate"))
+        saved = read_private_file(path, bytes_max=PEM_BYTES_MAX, meaning="a TLS certificate")
+        existing = x509.load_pem_x509_certificate(plain_pem(saved))
         names = existing.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         if alternative in names and existing.not_valid_after_utc > now + timedelta(days=7):
             return path

@@ -14,6 +14,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.messages import render
 from mesh.shell.system.files import read_file
@@ -49,7 +50,7 @@ def load_translator(name: str, directory: Path) -> Translator:
     """Load the file `name`, relative to the working directory or else to the device's `directory`."""
     path = Path(name) if Path(name).exists() else directory / name
     try:
-        text = read_file(path, bytes_max=TEXTS_BYTES_MAX, meaning="the translation file").decode("utf-8-sig")
+        text = decode_text(read_file(path, bytes_max=TEXTS_BYTES_MAX, meaning="the translation file"))
     except UnicodeDecodeError as error:
         raise BadTranslation(f"{name} is not encoded in UTF-8. Nothing was started") from error
     return parse_translation(text, name)

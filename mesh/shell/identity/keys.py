@@ -27,19 +27,20 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.signing import SigningKey
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
-from mesh.limits import CERTIFICATE_BYTES_MAX, KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
+from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
 from mesh.ports import Signer
 from mesh.shell.identity.pkcs11_uri import TokenUri, parse_token_uri
 from mesh.shell.identity.signers import LogSigner
 from mesh.shell.system.files import CannotRead, read_file, read_private_file, write_new_file
+from mesh.shell.system.pem import PEM_BYTES_MAX, plain_pem
 
 LINK_KEY_FILE: Final = "link.key"
 LOG_KEY_FILE: Final = "log.key"
 LOG_TOKEN_FILE: Final = "log.pkcs11"
 ROOT_FILE: Final = "root.pem"
 CERTIFICATE_FILE: Final = "device.pem"
-_PEM_BYTES_MAX: Final = 2 * CERTIFICATE_BYTES_MAX
 
 
 class NotEnrolled(LocalError):
@@ -102,7 +103,7 @@ def load_private_key(path: Path) -> Ed25519PrivateKey:
     """Read a key file, or raise :class:`KeyFileExposed`, :class:`CannotRead`."""
     pem = read_private_file(path, bytes_max=KEY_FILE_BYTES_MAX, meaning="a private key")
     try:
-        key = serialization.load_pem_private_key(pem, password=None)
+        key = serialization.load_pem_private_key(plain_pem(pem), password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise CannotRead(f"{path} does not contain a private key: restore it, or enrol the device again") from error
     if not isinstance(key, Ed25519PrivateKey):
@@ -128,7 +129,7 @@ def load_log_signer(directory: Path) -> LogSigner:
             "signed. Move away the key that does not match the device's certificate"
         )
     text = read_private_file(token_file, bytes_max=TOKEN_URI_CHARS_MAX, meaning="the log key's token URI")
-    uri = parse_token_uri(text.decode("utf-8", "replace").strip())
+    uri = parse_token_uri(decode_text(text, errors="replace").strip())
     with _token_library():
         from mesh.shell.identity.pkcs11 import open_key  # noqa: PLC0415  optional dependency
     return LogSigner(open_key(uri))
@@ -168,9 +169,9 @@ def write_certificate(path: Path, der: bytes) -> None:
 
 def read_certificate(path: Path, meaning: str) -> bytes:
     """Return a PEM certificate as unverified DER. Raises :class:`CannotRead`, describing the file as `meaning`."""
-    pem = read_file(path, bytes_max=_PEM_BYTES_MAX, meaning=meaning)
+    pem = read_file(path, bytes_max=PEM_BYTES_MAX, meaning=meaning)
     try:
-        return x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
+        return x509.load_pem_x509_certificate(plain_pem(pem)).public_bytes(serialization.Encoding.DER)
     except (ValueError, x509.InvalidVersion) as error:
         raise CannotRead(f"{path} is not a valid certificate (expected {meaning})") from error
 

@@ -30,6 +30,7 @@ from pkcs11 import Attribute, KeyType, Mechanism, MechanismFlag, ObjectClass, To
 from pkcs11 import exceptions as errors
 from pkcs11.types import SignMixin
 
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import PIN_BYTES_MAX
 from mesh.shell.identity.pkcs11_uri import TokenUri
@@ -292,7 +293,7 @@ def _public_key(uri: TokenUri, point: object) -> bytes:
 def _read_pin(uri: TokenUri) -> str:
     if uri.pin_source is not None:
         data = read_private_file(uri.pin_source, bytes_max=PIN_BYTES_MAX, meaning="the token's PIN")
-        pin = data.decode("utf-8", "replace").rstrip("\r\n")
+        pin = decode_text(data, errors="replace").rstrip("\r\n")
     else:
         pin = os.environ.get(PIN_VARIABLE, "")
     if not pin:

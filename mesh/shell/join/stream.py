@@ -15,6 +15,7 @@ import trio
 from mesh.errors import LocalError, PeerError
 from mesh.limits import HANDSHAKE_S_MAX, KEY_FILE_BYTES_MAX
 from mesh.shell.system.files import read_private_file
+from mesh.shell.system.pem import load_cert_chain
 
 APPLICATION_PROTOCOL: Final = "tapmesh-join/1"
 _LENGTH_BYTES: Final = 4
@@ -84,7 +85,7 @@ def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
     try:
-        context.load_cert_chain(certificate_path, key_path)
+        load_cert_chain(context, certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(f"{certificate_path} and {key_path} do not match ({error}): restore them") from error
     return _configure(context)

@@ -23,6 +23,7 @@ from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX
 from mesh.shell.identity.keys import CERTIFICATE_FILE, LINK_KEY_FILE, Identity
 from mesh.shell.system.files import read_private_file
+from mesh.shell.system.pem import load_cert_chain
 
 LINK_PROTOCOL: Final = "tapmesh/3+instance"
 """The ALPN name of a link that starts with an instance id in each direction. Earlier releases negotiate no name."""
@@ -148,7 +149,7 @@ def _configure(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
 
 def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path) -> None:
     try:
-        context.load_cert_chain(certificate_path, key_path)
+        load_cert_chain(context, certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(
             f"the device's certificate and link key in {certificate_path.parent} do not match ({error}); restore the "

@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from mesh.core.text import decode_text
 from mesh.errors import LocalError, StorageError
 
 _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS})
@@ -137,6 +138,11 @@ def read_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
     return _read(path, bytes_max, meaning, private=False)
 
 
+def read_text_file(path: Path, *, bytes_max: int, meaning: str) -> str:
+    """Like :func:`read_file`, but decode the file as :func:`mesh.core.text.decode_text` does."""
+    return _decode(read_file(path, bytes_max=bytes_max, meaning=meaning), path, meaning)
+
+
 def read_private_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
     """Like :func:`read_file`, but reject a symlink, another owner, or any permission for group and others."""
     return _read(path, bytes_max, meaning, private=True)
@@ -157,8 +163,12 @@ def read_secret_lines(path: Path, *, meaning: str) -> list[str]:
         raise KeyFileExposed(f"{path} ({meaning}) has mode {mode:04o}, which is open to all users: chmod 600 {path}")
     if len(data) > _SECRET_BYTES_MAX:
         raise CannotRead(f"{path} exceeds {_SECRET_BYTES_MAX} bytes, the size limit for {meaning}")
+    return [line.strip() for line in _decode(data, path, meaning).splitlines() if line.strip()]
+
+
+def _decode(data: bytes, path: Path, meaning: str) -> str:
     try:
-        return [line.strip() for line in data.decode("utf-8-sig").splitlines() if line.strip()]
+        return decode_text(data)
     except UnicodeDecodeError:
         raise CannotRead(f"cannot read {meaning}: {path} is not UTF-8 text") from None
 

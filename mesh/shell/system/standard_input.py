@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from mesh.core.text import LineDecoder
 from mesh.limits import COMMAND_BYTES_MAX
 
 STANDARD_INPUT: Final = 0
@@ -23,14 +24,12 @@ async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, N
 
     The descriptor is left in blocking mode: it may be a terminal that the shell, and our own output, share with us.
     """
-    buffer = b""
+    decoder = LineDecoder(COMMAND_BYTES_MAX)
     while data := await _read(descriptor):
-        *lines, buffer = (buffer + data).split(b"\n")
-        for line in lines:
-            yield line[:COMMAND_BYTES_MAX].decode("utf-8", "replace").strip()
-        buffer = buffer[:COMMAND_BYTES_MAX]
-    if buffer:
-        yield buffer.decode("utf-8", "replace").strip()
+        for line in decoder.feed(data):
+            yield line
+    for line in decoder.finish():
+        yield line
 
 
 def take_fifo_backlog(descriptor: int = STANDARD_INPUT) -> list[str]:
@@ -42,7 +41,8 @@ def take_fifo_backlog(descriptor: int = STANDARD_INPUT) -> list[str]:
     backlog = bytearray()
     while len(backlog) < _BACKLOG_BYTES_MAX and readable.poll(0) and (data := os.read(descriptor, _READ_BYTES)):
         backlog += data
-    return [line.strip() for line in backlog.decode("utf-8", "replace").split("\n") if line.strip()]
+    decoder = LineDecoder(COMMAND_BYTES_MAX)
+    return [line for line in (*decoder.feed(bytes(backlog)), *decoder.finish()) if line]
 
 
 def _is_named_fifo(descriptor: int) -> bool:
