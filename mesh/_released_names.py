@@ -172,6 +172,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "signer_of_word": "verify_service_statement",
     },
     "mesh.core.signing": {"EntryMemory": "EquivocationGuard", "TooManyLogs": "TooManyOpenLogs"},
+    "mesh.core.text": {
+        "encode_csv": "mesh.core.csv_export:encode_csv",
+        "escape_formula": "mesh.core.csv_export:escape_formula",
+    },
     "mesh.entries.latency_body": {"summed_up": "summarise_taps"},
     "mesh.entries.packed_record": {
         "MAC_SEALED_BYTES": "MAC_RECORD_BYTES",
@@ -271,7 +275,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "mesh.shell.storage.store": {"StoredRun": "StoredBatch", "RunStore": "BatchStore"},
     "mesh.spreadsheets.devices": {"BadRows": "BadDeviceList", "read_rows": "read_device_list"},
     "mesh.spreadsheets.prices": {"Priced": "PriceRow", "Rules": "TaxRules"},
-    "mesh.spreadsheets.sheet": {"cell": "mesh.core.text:escape_formula", "listed": "format_problems"},
+    "mesh.spreadsheets.sheet": {"cell": "mesh.core.csv_export:escape_formula", "listed": "format_problems"},
     "mesh.spreadsheets.staff": {"Person": "StaffRow"},
     "mesh.testing.run": {
         "CHARGED_UNHEARD": "UNREPORTED_CHARGES_KEY",

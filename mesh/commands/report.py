@@ -154,7 +154,7 @@ def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str
             sum(daily.day.turnover.vat_minor for daily in included),
         ]
         amounts += [sum(_net_paid_minor(daily, method) for daily in included) for method in methods]
-        cells = [format_plain_amount(amount, currency) for amount in amounts]
+        cells: list[str] = [format_plain_amount(amount, currency) for amount in amounts]
         cells.append("" if difference is None else format_plain_amount(difference, currency))
         count = sum(daily.day.receipts for daily in included)
         return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f" {text:>10}" for text in cells).rstrip()

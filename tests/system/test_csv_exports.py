@@ -81,6 +81,7 @@ def calc_cells(path):
 
 
 @pytest.mark.full
+@pytest.mark.proves("C22")
 @pytest.mark.parametrize(("language", "delimiter"), [(1031, ";"), (1036, ";"), (1033, ",")], ids=["de", "fr", "en"])
 def test_calc_reads_amounts_as_numbers_and_names_as_text(event, tmp_path, require_program, language, delimiter):
     has_comma = delimiter == ";"

@@ -130,6 +130,7 @@ def spell(rng, name, quantity):
     return (rng.choice(prefixes) + name).replace(" ", rng.choice([" ", "  "]))
 
 
+@pytest.mark.proves("C21")
 @pytest.mark.parametrize("seed", range(4))
 def test_any_list_of_whole_names_is_ordered_and_refunded_as_typed(seed):
     rng = random.Random(seed)
