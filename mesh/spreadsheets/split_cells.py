@@ -35,7 +35,7 @@ def find_split_cells(sheet: Sheet, time_columns: Collection[int], currency: Curr
     evident: set[int] = set()
     for index in sorted((amounts if currency.exponent else set()) | rates):
         column = _NextColumn(sheet, index + 1, is_rate=index + 1 in rates, is_amount=index + 1 in amounts)
-        if index in rates and index + 1 in rates | amounts:
+        if index + 1 == sheet.columns["price"] or (index in rates and index + 1 in rates | amounts):
             continue
         for line, cells in sheet.rows:
             whole, cents = (currency.strip_symbol(cell_at(cells, at)[:20]) for at in (index, index + 1))

@@ -129,9 +129,11 @@ def _find_headings(sheet: Sheet) -> set[int]:
         text, first = lone_text(cells), sheet.rows[0][0]
         if not text or text.isdigit():
             continue
-        is_labelled = is_decorated(text) or _GROUP_WORDS.search(words_of(text)) or not any(sheet.texts(cells).values())
+        names_group = _GROUP_WORDS.search(words_of(text)) and not any(map(str.isdigit, text))
         stands_out = text.isupper() and len(text) > 2 and not "".join(below).isupper() and lone_text(below) is None
-        if is_labelled or (stands_out and (line == first or first in headings or line in after_gap)):
+        begins_group = line == first or first in headings or line in after_gap
+        is_set_apart = is_decorated(text) or not any(sheet.texts(cells).values())
+        if is_set_apart or (begins_group and (names_group or stands_out)):
             headings.add(line)
     return headings
 

@@ -136,13 +136,16 @@ def test_own_format_keeps_its_names_and_empty_categories():
     rows, notes = read(prices, "product;price;size;category/Beer;6;0.5 l;Beer / Wine/Cup;2;;")
     assert rows == [("Beer", "Beer / Wine", 600, None), ("Cup", "", 200, None)]
     assert notes == "Column 'size' is not used."
+    assert read(prices, "product,staff,price/Beer,2,12")[0] == [("Beer", "", 1200, None)]
 
 
 def test_staff_headings_need_evidence_and_notes_show_no_pin():
     rows, notes = read(staff, "Vorname;Name;PIN code/;BAR;/Anna;Roth;712/;Ben;/;Kitchen team;/Cleo;;4711.0/;Total;3")
     assert rows == [("Anna Roth", "0712"), ("Ben", ""), ("Cleo", "4711")]
     assert "'BAR' in line 2, 'Kitchen team' in line 5" in notes and "712" not in notes and "4711" not in notes
-    assert read(staff, "name/TOM/Anna")[0] == [("TOM", ""), ("Anna", "")]
+    assert read(staff, "name/TOM/Crew bar/Staff 1/Anna")[0] == [
+        (name, "") for name in ("TOM", "Crew bar", "Staff 1", "Anna")
+    ]
 
 
 def test_delivery_with_headings_totals_and_formatted_numbers():
