@@ -129,8 +129,9 @@ TABLE_ROWS_MAX: Final = 20_000
 """Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
 TABLE_COLUMNS_MAX: Final = 1024
 TABLE_CELLS_MAX: Final = 500_000
+WORKBOOK_ROWS_MAX: Final = 5_000
 WORKBOOK_CELLS_MAX: Final = 40_000
-"""Filled cells in all sheets of a workbook. They take longer to read than those of a CSV file."""
+"""Filled rows and cells in all sheets of a workbook. They take longer to read than those of a CSV file."""
 WORKBOOK_XML_BYTES_MAX: Final = 8 * 1024 * 1024
 """Unpacked size of a workbook, without its pictures."""
 WORKBOOK_BYTES_MAX: Final = 32 * 1024 * 1024

@@ -15,7 +15,7 @@ from decimal import ROUND_HALF_UP, Decimal
 from typing import Final
 from xml.etree.ElementTree import Element, fromstring, iterparse
 
-from mesh.limits import WORKBOOK_CELLS_MAX
+from mesh.limits import WORKBOOK_CELLS_MAX, WORKBOOK_ROWS_MAX
 from mesh.spreadsheets.grid import BadSheet
 
 XLSX_WORKBOOK: Final = "xl/workbook.xml"
@@ -70,17 +70,19 @@ class _Budget:
     """The size limits, which all sheets of a workbook share."""
 
     def __init__(self) -> None:
-        self._cells = self._area = 0
+        self._rows = self._cells = self._area = 0
 
     def add(self, layout: Layout, height: int, width: int, cell_count: int) -> None:
         """Count filled cells that extend a sheet to at least this height and width."""
         height, width = max(height, layout.height), max(width, layout.width)
         self._area += height * width - layout.height * layout.width
+        self._rows += height > layout.height
         self._cells += cell_count
         layout.height, layout.width = height, width
-        if self._cells > WORKBOOK_CELLS_MAX:
+        if self._rows > WORKBOOK_ROWS_MAX or self._cells > WORKBOOK_CELLS_MAX:
             raise BadSheet(
-                f"the workbook has too many filled cells; the limit is {WORKBOOK_CELLS_MAX}, so save only the list"
+                f"the workbook is too large; the limit is {WORKBOOK_ROWS_MAX} rows and {WORKBOOK_CELLS_MAX} filled "
+                "cells in all its sheets"
             )
         if self._area > WORKBOOK_CELLS_MAX * _SPARSE_FACTOR:
             raise BadSheet(

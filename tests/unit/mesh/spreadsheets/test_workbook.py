@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from mesh.core.currency import Currency
-from mesh.limits import WORKBOOK_PARTS_MAX, WORKBOOK_XML_BYTES_MAX
+from mesh.limits import WORKBOOK_PARTS_MAX, WORKBOOK_ROWS_MAX, WORKBOOK_XML_BYTES_MAX
 from mesh.spreadsheets.devices import read_device_list
 from mesh.spreadsheets.prices import BadPrices, PriceRow, read_prices
 from mesh.spreadsheets.staff import read_staff
@@ -94,7 +94,8 @@ REFUSED = {
     "zip bomb": (lambda: zipped({"xl/workbook.xml": bytes(WORKBOOK_XML_BYTES_MAX + 1)}), "too large when unpacked"),
     "many parts": (lambda: zipped(dict.fromkeys(map(str, range(WORKBOOK_PARTS_MAX + 1)), "")), "too many sheets"),
     "distant cell": (lambda: with_rows(["product"], [b'<c r="CA1048576"><v>1</v></c>']), "reach to row 1048576"),
-    "repeated cells": (lambda: ods_with(10**6, 90, 'office:value="1"'), "too many filled cells"),
+    "repeated cells": (lambda: ods_with(10**6, 90, 'office:value="1"'), "filled cells"),
+    "many rows": (lambda: with_rows(*[[1]] * (WORKBOOK_ROWS_MAX + 1)), f"limit is {WORKBOOK_ROWS_MAX} rows"),
     "entities": (lambda: altered(XLSX, SHEET, "<worksheet", '<!DOCTYPE a [<!ENTITY b "c">]><worksheet'), "damaged"),
     "truncated": (lambda: XLSX[:2000], "damaged"),
     "malformed": (lambda: altered(ODS, "content.xml", "</table:table>", ""), "damaged"),
