@@ -13,16 +13,15 @@ from typing import Final
 import trio
 
 from mesh.core.currency import Currency
-from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
-from reader.display.panel_parts import CheckoutStatus, Light, Panel, ScreenState, Sound
+from reader.display.panel_parts import CheckoutStatus, Choice, Light, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
-from reader.screen.outcomes import Outcome, PaidOrders, open_order_id, paid_order_id
+from reader.screen.outcomes import Outcome, PaymentTracker, open_order_id
 from reader.tap.events import Amber, Balance, Green, OrderSettled, Screen, TapNotice
 from reader.tap.machine import TapState
 from reader.tap.payment_flow import cash_due_minor
@@ -32,6 +31,8 @@ REFRESH_S: Final = 1.0
 PAINT_S_MAX: Final = 0.05
 """Longest wait for a paint report, so that a slow or hidden browser delays nothing."""
 _TOO_LATE: Final = frozenset({TapNotice.NOTHING_TO_CANCEL, TapNotice.NOTHING_TO_ANSWER})
+_ON_LAST_SALE: Final = frozenset({Choice.VOID, Choice.RECEIPT})
+"""Commands for the register's last sale, which only the screen that made it offers."""
 _US: Final = 1_000_000
 
 
@@ -65,14 +66,11 @@ class LiveScreen:
         self._backlog = backlog
         self.number = 0
         """The sequence number of the state that all screens share."""
-        self.operator = CONSOLE
-        """The screen that gave the checkout its latest command."""
-        self.paid_orders = PaidOrders()
+        self.payments = PaymentTracker()
         self._latest_number = 0
         self._replies: dict[str, tuple[int, _TransientPanel]] = {}
         """By screen, the number and panel of a reply that is newer than the shared state."""
-        self._change_minor: dict[str, int] = {}
-        self._is_operators = False
+        self._is_about_order = False
         self._paid_order = b""
         self._since_us = 0
         self._transient: _TransientPanel | None = None
@@ -93,21 +91,12 @@ class LiveScreen:
         transient = panels.transient_panel(screen, self._currency(), abilities)
         self._update(transient, panels.sound_for(screen), panels.decided_tap_id(screen))
         self._balance = screen if isinstance(screen, Balance) else None
-        self._is_operators = not isinstance(screen, Balance)
-        self._paid_order = paid_order_id(screen)
-        if self._paid_order:
-            self._record_payment(screen)
-
-    def _record_payment(self, screen: Screen) -> None:
-        self.paid_orders.add([self._paid_order])
-        if self.operator == CONSOLE or len(self._change_minor) > SCREEN_TABLETS_MAX + SCREEN_VIEWERS_MAX:
-            self._change_minor.clear()
-        self._change_minor[self.operator] = (
-            screen.change_minor if isinstance(screen, OrderSettled) and screen.order.total_minor > 0 else 0
-        )
+        self._is_about_order = not isinstance(screen, Balance)
+        if isinstance(screen, Green | OrderSettled):
+            self._paid_order = self.payments.record(screen)
 
     def outcome(self, order_id: bytes) -> Outcome:
-        return self.paid_orders.outcome(order_id, self._machine())
+        return self.payments.outcome(order_id, self._machine())
 
     def show_foreign_tag(self, reason: str) -> None:
         if not self._is_showing_result():
@@ -145,7 +134,7 @@ class LiveScreen:
     def _update(self, transient: tuple[Panel, float] | None, sound: Sound | None, tap_id: bytes) -> None:
         self.number = self._latest_number = self._latest_number + 1
         self._replies.clear()
-        self._is_operators, self._paid_order = False, b""
+        self._is_about_order, self._paid_order = False, b""
         self._since_us = self._now_us()
         self._transient, self._balance, self._sound, self._unpainted_tap_id = None, None, sound, tap_id
         self._paint_reported = trio.Event()
@@ -164,6 +153,8 @@ class LiveScreen:
     def current(self, screen: str = CONSOLE) -> ScreenState:
         currency, backlog, machine = self._currency(), self._backlog(), self._machine()
         steady = panels.steady_panel(machine, currency, self._abilities(), self._obstacle(), backlog)
+        if not self.payments.made_last_sale(screen):
+            steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice not in _ON_LAST_SALE))
         number, transient = self._replies.get(screen, (self.number, self._transient))
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)
@@ -180,9 +171,9 @@ class LiveScreen:
 
     def _checkout_status(self, screen: str, machine: TapState, *, shows_transient: bool) -> CheckoutStatus:
         open_order = open_order_id(machine)
-        shows_result = shows_transient and self._is_operators and screen not in self._replies
-        is_own = self.operator in {CONSOLE, screen} or not (open_order or shows_result)
-        change_minor = self._change_minor.get(screen, self._change_minor.get(CONSOLE))
+        shows_result = shows_transient and self._is_about_order and screen not in self._replies
+        is_own = self.payments.operates(screen) or not (open_order or shows_result)
+        change_minor = self.payments.change_minor(screen)
         return CheckoutStatus(is_own, open_order, self._paid_order, cash_due_minor(machine), change_minor)
 
     async def follow(

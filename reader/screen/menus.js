@@ -29,7 +29,7 @@ export function more(app) {
       entry(menu.amount, () => desk.ask(TEXTS.ask.amount, "amount", TEXTS.ok, (value) => app.addAmount(value))),
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
-    entry(menu.drawer, () => desk.menu(menu.drawer, drawer)),
+    entry(menu.drawer, () => (app.about.needs_sign_in ? signIn(app) : desk.menu(menu.drawer, drawer))),
     entry(menu.report, commandAction("report")),
     ...(can("refund") ? [entry(menu.wristbands, () => desk.menu(menu.wristbands, wristbands))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),

@@ -1,4 +1,4 @@
-"""The outcome of an order that a page has submitted, so that it keeps unpaid orders and forgets paid ones."""
+"""The outcomes of the screens' orders, so that each page keeps its unpaid orders and shows its own change."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final, assert_never
 
+from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from reader.orders.order_id import id_in_nonce, order_id_of
+from reader.screen.origin import CONSOLE
 from reader.tap import phases
-from reader.tap.events import Green, OrderSettled, Screen
+from reader.tap.events import Green, OrderSettled
 from reader.tap.state import TapState
 
 PAID_ORDERS_MAX: Final = 500
 """Paid orders to remember: about one busy evening, for a tablet that was away when its order was paid."""
+_SCREENS_MAX: Final = SCREEN_TABLETS_MAX + SCREEN_VIEWERS_MAX
 
 
 class Outcome(StrEnum):
@@ -43,29 +46,46 @@ def open_order_id(state: TapState) -> bytes:
             assert_never(state.phase)
 
 
-def paid_order_id(screen: Screen) -> bytes:
-    """Return the id of the order that this screen reports as paid, or empty bytes."""
-    match screen:
-        case Green(intent=intent):
-            return order_id_of(intent)
-        case OrderSettled(order=order):
-            return id_in_nonce(order.nonce)
-        case _:
-            return b""
-
-
-class PaidOrders:
-    """The ids of this register's most recently paid orders."""
+class PaymentTracker:
+    """The register's recent payments, and the screens that took them."""
 
     def __init__(self) -> None:
-        self._ids = deque[bytes](maxlen=PAID_ORDERS_MAX)
+        self.operator = CONSOLE
+        """The screen that gave the checkout its latest command."""
+        self._paid_ids = deque[bytes](maxlen=PAID_ORDERS_MAX)
+        self._change_minor: dict[str, int] = {}
+        self._last_seller = CONSOLE
 
-    def add(self, order_ids: Iterable[bytes]) -> None:
-        """Add ids, oldest first."""
-        self._ids.extend(order_ids)
+    def restore(self, paid_ids: Iterable[bytes]) -> None:
+        """Add the ids of orders that were paid before the reader started, oldest first."""
+        self._paid_ids.extend(paid_ids)
+
+    def record(self, result: Green | OrderSettled) -> bytes:
+        """Attribute a completed payment to the operator, and return its order's id."""
+        if isinstance(result, Green):
+            order_id, change_minor, is_sale = order_id_of(result.intent), 0, result.intent.order is not None
+        else:
+            order_id, is_sale = id_in_nonce(result.order.nonce), True
+            change_minor = result.change_minor if result.order.total_minor > 0 else 0
+        self._paid_ids.append(order_id)
+        if self.operator == CONSOLE or len(self._change_minor) > _SCREENS_MAX:
+            self._change_minor.clear()
+        self._change_minor[self.operator] = change_minor
+        if is_sale:
+            self._last_seller = self.operator
+        return order_id
 
     def outcome(self, order_id: bytes, state: TapState) -> Outcome:
         just_paid = b"" if state.last_sale is None else id_in_nonce(state.last_sale.nonce)
-        if order_id == just_paid or order_id in self._ids:
+        if order_id == just_paid or order_id in self._paid_ids:
             return Outcome.PAID
         return Outcome.OPEN if order_id == open_order_id(state) else Outcome.UNPAID
+
+    def change_minor(self, screen: str) -> int | None:
+        return self._change_minor.get(screen, self._change_minor.get(CONSOLE))
+
+    def operates(self, screen: str) -> bool:
+        return self.operator in {CONSOLE, screen}
+
+    def made_last_sale(self, screen: str) -> bool:
+        return screen == CONSOLE or self._last_seller in {CONSOLE, screen}

@@ -52,7 +52,7 @@ class App {
     watchKeyboard(this);
     watchSound((isSilent) => { this.isSilent = isSilent; this.drawCard(); });
     small.addEventListener("change", () => this.setLook({}));
-    this.poll().then(() => this.drawHome()); // Draw no buttons before this, or they would move under a finger.
+    this.poll();
     setInterval(() => this.poll(), POLL_MS);
   }
 
@@ -104,7 +104,9 @@ class App {
   onState(state) {
     const isNew = this.state.number !== undefined && state.number !== this.state.number;
     if (state.number !== this.state.number) this.submenu = "";
-    if (!state.behind !== !this.state.behind) this.poll();
+    // A tablet that is being paired has its key only now. Without /about, the reader is closed.
+    if (this.state.number === undefined) this.poll().then(() => this.drawHome());
+    else if (!state.behind !== !this.state.behind) this.poll();
     this.state = state;
     this.change = state.change ?? this.change;
     this.since = performance.now();
@@ -152,7 +154,7 @@ class App {
     else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.sell.list();
     if (!this.orders.key && about.list === this.prices.list) {
       this.orders.restore(`orders ${this.screen.id} ${about.name}`, this.screen.isReloaded);
-      this.drawHome();
+      this.drawHome(); // No buttons are drawn before this, or they would move under a finger.
     }
     this.desk.grid.refresh(); // Stock levels.
     if (about.needs_sign_in && !before.needs_sign_in && !this.desk.isOpen) signIn(this);

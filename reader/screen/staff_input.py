@@ -66,7 +66,7 @@ class StaffInput:
         if isinstance(command, RegisterReply):
             self.show_reply(command, origin.screen)
             return
-        self._live.operator = origin.screen
+        self._live.payments.operator = origin.screen
         await self._checkout.send(command)
         if origin.screen != CONSOLE:
             await self._until_processed()
