@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -176,6 +177,78 @@ def test_catch_up_progress_fits_into_the_status_line(browser, many, has_network)
                 assert texts == (["Catching up: 42%", 42] if has_network else [42])
                 found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
     assert not found, "\n".join(found)
+
+
+TOTALS_IN_VIEW = """[...document.querySelectorAll(".card .sum")].filter((sum) => sum.offsetParent).map((sum) => {
+  const range = document.createRange();
+  range.selectNodeContents(sum);
+  const { left, right } = range.getBoundingClientRect(), { top, bottom } = sum.getBoundingClientRect();
+  const corners = [[left + 2, top + 2], [right - 2, bottom - 2]];
+  return corners.every(([x, y]) => document.elementFromPoint(x, y) === sum) ? sum.textContent : "hidden";
+})"""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("stands", ["across", "beside"])
+def test_total_is_visible_at_every_order_length_size_and_zoom(browser, stands):
+    sizes = ((390, 844), (800, 480), (1024, 768), (360, 640), (844, 390))
+    items = ", ".join(f"12 {product.name}" for product in products(40))
+    panels = (
+        Panel(Light.PLAIN, "TO PAY", "EUR 1234.50", "Hold your wristband to the reader.", items, WAYS),
+        Panel(Light.PLAIN, "STILL TO PAY", "EUR 1234.50", "Another wristband.", items, WAYS, progress=(650, 1850)),
+        Panel(Light.RED, "DECLINED", "EUR 1234.50", "Nothing was charged.", LOCKED, (*WAYS, "wristband")),
+        Panel(Light.GREEN, "PAID", "EUR 1234.50", LEFT, items, SELLS),
+    )
+    with still_page(browser, products(11), look={"stands": stands}) as still:
+        Fingers(still.page).touch(*(product.name for product in products(11)[:-1]))
+        total = Fingers(still.page).text(".sell .go span:last-child")
+        for (width, height), zoom in itertools.product(sizes, (1, 1.5, 2, 3)):
+            still.page.resize(round(width / zoom), round(height / zoom))
+            still.page.next_frame()
+            for panel in (PANELS[0], *panels):
+                still.says(panel, change_minor=4150)
+                expected = total if panel is PANELS[0] else "1234.50"
+                assert set(still.page.run(TOTALS_IN_VIEW)) == {expected}, (width, height, zoom, panel.title)
+
+
+@pytest.mark.full
+def test_cash_offers_the_exact_amount_and_the_likely_notes(browser):
+    offers = {
+        "2.50": ["5", "10", "20", "50"],
+        "10.00": ["20", "50", "100", "200"],
+        "23.50": ["25", "30", "40", "50"],
+        "65.00": ["70", "80", "100", "200"],
+    }
+    with still_page(browser, products(8)) as still:
+        for due, notes in offers.items():
+            still.says(Panel(Light.PLAIN, "TO PAY", f"EUR {due}", choices=WAYS))
+            shown = still.page.run("[...document.querySelectorAll('.tenders button')].map((one) => one.textContent)")
+            assert shown == [due, *notes]
+        Fingers(still.page).choose("100")
+        assert still.said == ["cash 100.00"]
+
+
+@pytest.mark.full
+def test_wrong_clock_is_named_and_the_usual_price_holds(browser):
+    beer = replace(products(1)[0], deposit=0, hours=((22 * 60, 23 * 60, 100),))
+    about = RegisterInfo("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, clock_is_wrong=True)
+    with still_page(browser, [beer], about) as still:
+        staff = Fingers(still.page)
+        staff.touch(beer.name)
+        staff.reads("The clock is wrong")
+        assert staff.text(".guest .sum") == "5.50"
+        staff.touch("Pay")
+        assert still.said == [f"order @{'01' * 8} 1 #1"]
+
+
+@pytest.mark.full
+def test_first_page_returns_after_each_sale(browser):
+    with still_page(browser, products(300), often=OFTEN) as still:
+        staff = Fingers(still.page)
+        first_page = staff.text(".keys")
+        staff.touch("Wine", "10×", "Red wine 0.2", "Rosé 0.2", "Pay")
+        assert still.said == [f"order @{'01' * 8}~1367 10 #16, 1 #17"]
+        assert staff.text(".keys") == first_page
 
 
 def test_a_touch_is_answered_without_asking_the_reader(browser):

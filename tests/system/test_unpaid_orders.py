@@ -1,0 +1,174 @@
+"""Unpaid orders on a real register's page: none is lost, none is paid twice, and none is armed without a touch."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.chromium import Chromium
+from tests.fingers import Fingers
+from tests.programs import free_tcp_ports
+from tests.system.commands import CATALOGUE
+from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
+
+pytestmark = pytest.mark.full
+
+PRICES = "product;price\nBeer;5\nFries;4\nWater;2\n"
+
+
+class Register:
+    """A reader whose page keeps its address across restarts, and a browser."""
+
+    def __init__(self, office, stack, browser):
+        self.office, self.browser = office, browser
+        self.reader, (self._port,) = Reader(enrol(office, "Bar A", "reader", "till"), stack), free_tcp_ports(1)
+
+    def start(self, *, nfc=True):
+        self.address = self.reader.start("--screen", str(self._port), nfc=nfc).first("screen")["address"]
+
+    def open_tab(self):
+        tab = self.browser.open(self.address, 1024, 768)
+        tab.call("Emulation.setFocusEmulationEnabled", enabled=True)  # A background tab would be throttled.
+        tab.watch_errors()
+        staff = Fingers(tab)
+        staff.reads("Fries")
+        return staff
+
+    def paid(self):
+        return self.reader.program.until("paid")["amount_minor"]
+
+
+@pytest.fixture
+def register(tmp_path, require_program):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    with ExitStack() as stack, Chromium(require_program("chromium"), tmp_path / "profile") as browser:
+        yield Register(office, stack, browser)
+
+
+def submit(staff, *products):
+    staff.touch(*products, "Pay")
+    staff.sees("plain", "TO PAY")
+
+
+def has_unpaid_order(staff):
+    staff.touch("More")
+    staff.reads("Receipts")
+    found = staff.page.run("document.body.innerText.includes('Unpaid orders')")
+    staff.touch("Back")
+    return found
+
+
+@pytest.mark.proves("C20")
+def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(register):
+    register.start()
+    bar, staff = register.reader, register.open_tab()
+    bar.request("float 50")
+    staff.touch("2×", "Beer", "More", "Other amount")
+    staff.type("1.5")
+    staff.touch("OK")
+    staff.page.reload()
+    submit(staff, "Fries")
+    staff.page.reload()
+    bar.present()
+    staff.sees("red", "DECLINED")
+    bar.remove_wristband()
+    staff.choose("Cancel")
+    staff.reads("Not paid: 15.50 · 2 Beer, 1 Fries")
+
+    submit(staff, "Water")
+    staff.choose("5")
+    assert register.paid() == 200
+    staff.choose("Resume")
+    staff.reads("1 x EUR 1.50")
+    bar.program.kill()
+    staff.reads("The reader does not answer")
+    register.start()
+    staff.reads("Not paid: 15.50")
+    assert bar.request("cash")["notice"] == "nothing_to_pay", "the order is not armed by itself"
+
+    staff.page.call("Page.close")
+    staff = register.open_tab()  # As after a restart of the browser.
+    staff.choose("Resume")
+    staff.choose("20")
+    assert register.paid() == 1550
+    staff.reads("Change EUR 4.50")
+    assert not has_unpaid_order(staff)
+    assert bar.request("count 67.50")["drawer"]["difference_minor"] == 0
+
+
+@pytest.mark.proves("C20")
+def test_order_that_was_paid_while_its_page_was_away_is_not_offered_again(register):
+    register.start(nfc=False)
+    bar, staff = register.reader, register.open_tab()
+    bar.request("float 50")
+    submit(staff, "Fries")
+    staff.choose("Cancel")
+    submit(staff, "Beer")
+    staff.page.navigate("about:blank")
+    staff.page.until("location.href === 'about:blank'")
+    for line in ("cash", "sale 1", "cash"):  # The page's order is not even the last sale.
+        bar.request(line, "paid" if line == "cash" else "amber")
+    bar.request("report", "report")
+    bar.program.kill()
+    register.start(nfc=False)
+    staff.page.navigate(register.address)
+    staff.reads("Not paid: 4.00 · 1 Fries")
+    staff.choose("Discard")
+    assert not has_unpaid_order(staff)
+
+
+def test_resumed_order_follows_a_new_price_list_and_names_what_was_withdrawn(register):
+    register.start(nfc=False)
+    staff = register.open_tab()
+    submit(staff, "Beer", "Water")
+    register.reader.program.kill()
+    publish_list(register.office, CATALOGUE, "product;price\nBeer;6\nFries;4\n")
+    load_bootstrap_bundle(register.office, register.reader.directory)
+    register.start(nfc=False)
+    staff.reads("Not paid: 6.00 · 1 Beer")
+    staff.choose("Resume")
+    staff.reads("No longer sold: Water")
+    submit(staff)
+    assert staff.text(".guest .sum") == "6.00"
+
+
+def test_item_touched_after_pay_joins_the_order_only_without_an_antenna(register):
+    register.start(nfc=False)
+    staff = register.open_tab()
+    register.reader.request("float 50")
+    submit(staff, "Beer")
+    staff.touch("Water", "Water")
+    staff.choose("9.00")
+    assert register.paid() == 900
+    assert not has_unpaid_order(staff)
+
+    register.reader.program.kill()
+    register.start()
+    staff.page.reload()
+    submit(staff, "Beer")
+    staff.touch("Water")
+    assert staff.text(".guest .sum") == "5.00"
+    staff.choose("Add 2.00 to this order")
+    staff.choose("7.00")
+    assert register.paid() == 700
+    assert not has_unpaid_order(staff)
+
+
+def test_two_tabs_keep_their_own_orders_and_change(register):
+    register.start(nfc=False)
+    anna, ben = register.open_tab(), register.open_tab()
+    register.reader.request("float 50")
+    submit(anna, "Beer")
+    ben.reads("Another screen is serving a guest.")
+    ben.touch("Fries", "Water")
+    assert (anna.text(".guest .sum"), ben.text(".guest .sum")) == ("5.00", "6.00")
+    anna.choose("50")
+    assert register.paid() == 500
+    ben.page.reload()
+    submit(ben)
+    anna.reads("Change 45.00")
+
+    anna.choose("Take over")
+    anna.choose("6.00")
+    assert register.paid() == 600
+    assert not has_unpaid_order(anna) and not has_unpaid_order(ben)
