@@ -58,7 +58,7 @@ def has_unpaid_order(staff):
     return found
 
 
-@pytest.mark.proves("C20")
+@pytest.mark.proves("C23")
 def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(register):
     register.start()
     bar, staff = register.reader, register.open_tab()
@@ -96,7 +96,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     assert bar.request("count 67.50")["drawer"]["difference_minor"] == 0
 
 
-@pytest.mark.proves("C20")
+@pytest.mark.proves("C23")
 def test_order_that_was_paid_while_its_page_was_away_is_not_offered_again(register):
     register.start(nfc=False)
     bar, staff = register.reader, register.open_tab()
