@@ -241,7 +241,8 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
     title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
     if staff == attendee:  # Show a shared message only once.
         staff = _("Do not serve.") if basket and basket.operation is Operation.SALE and not basket.is_refund else ""
-    if basket and basket.order and screen.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE:
+    is_barred = screen.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
+    if is_barred and basket and basket.order and not basket.is_paid_by_card:
         attendee = _("Your wristband was not changed. One moment, please.")
     balance = currency.format(screen.available_minor)
     offer = (_("Take the {balance}, the rest another way").format(balance=balance), f"part {balance}")
