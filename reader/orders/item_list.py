@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 from mesh.core.currency import BadAmount, Currency
 from mesh.entries.sale import DiscountReason
 from mesh.errors import LocalError
+from mesh.limits import SALE_LINES_MAX
 from mesh.messages import _
 from reader.orders.name_index import NameIndex, fold
 
@@ -30,6 +31,7 @@ TIP: Final = "tip"
 _PRODUCT_NUMBER: Final = re.compile(r"#([0-9]+)")
 _MONEY: Final = re.compile(rf"(?:{AMOUNT}|{TIP}) [^0-9, ]* ?[0-9]*(?P<decimals>[.,][0-9]+)?(?<=[0-9]) ?[^0-9, ]*")
 _MONEY_PIECES: Final = 2
+_PIECES_MAX: Final = 3 * SALE_LINES_MAX
 _QUANTITIES: Final = (re.compile(r"([0-9]+) (.+)"), re.compile(r"([0-9]+) ?(?:x |[*\u00d7] ?)(.+)"))
 _PIECE: Final = re.compile(r"[^, ](?:[^,]*[^, ])?")
 _COMMA_IN_NUMBER: Final = re.compile(r"[0-9],[0-9]")
@@ -78,6 +80,8 @@ def split_items(typed: str, names: NameIndex) -> list[Item]:
     """Return the items of a list. Raise `LocalError` if it is ambiguous. The items need not exist."""
     text = fold(typed)
     pieces = [piece.span() for piece in _PIECE.finditer(text)]
+    if len(pieces) > _PIECES_MAX:
+        raise LocalError(_("that is too much for one order: ring it up in two"))
     best = {len(pieces): _Split()}
     for first in reversed(range(len(pieces))):
         splits = [

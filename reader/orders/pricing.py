@@ -29,7 +29,10 @@ from reader.orders.order import summarise
 from reader.orders.selection import Selection
 
 QUANTITY_MAX: Final = 999
-_PAGE_HEADER: Final = re.compile(r"@(?=[0-9a-f]{8}|[0-9a-f]*~)(?P<list>[0-9a-f]*)(?:~(?P<minute>[0-9]*))?(?: |$)")
+_PAGE_HEADER: Final = re.compile(
+    r"@(?=[0-9a-f]{8}|[0-9a-f]*~| [0-9])(?P<list>[0-9a-f]*)(?:~(?P<minute>[0-9]*))?(?: |$)"
+)
+"""Either part may be missing. The lookahead excludes product names such as "@cafe" and "@ home"."""
 _NO_PRODUCT: Final = Product(0, "", "", 0, None)
 
 

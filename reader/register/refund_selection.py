@@ -163,7 +163,8 @@ def _matching_lines(lines: Sequence[_OpenLine], item: Item, currency: Currency) 
         return [line for line in tips if line.line.unit_minor == tip_minor]
     if item.text == AMOUNT and not item.is_whole_name:  # Earlier releases also called a tip "amount".
         return [line for line in lines if line.is_open_amount] or tips
-    return [lines[position] for position in names.find(item.text)]
+    named = [lines[position] for position in names.find(item.text)]
+    return [line for line in named if line.line.product] or named  # A product may be called "Amount" or "Tip".
 
 
 def open_payments(history: SaleHistory) -> tuple[OrderPayment, ...]:

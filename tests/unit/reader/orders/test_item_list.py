@@ -88,7 +88,8 @@ def test_amounts_may_have_a_decimal_comma(typed, tip_minor, total_minor):
         ("50 cl", ["Beer 50 cl"], "may be a quantity or a part of Beer 50 cl"),
         ("2 bee", ["2 Beers for 1", "Beer"], "may be a quantity or a part of 2 Beers for 1"),
         ("fish, chips, peas", ["Fish", "Peas", "Fish, chips", "Chips, peas"], "in more than one way"),
-        ("1," * 2000, ["Beer"], "not on the price list"),
+        ("1,2,3,4", ["Beer"], "not on the price list"),
+        ("beer," * 800, ["Beer"], "too much"),
     ],
     ids=lambda value: str(value)[:20],
 )

@@ -35,6 +35,11 @@ def test_amount_alone_is_the_same_as_a_typed_sale(products, is_fiscal):
     assert (priced.catalogue, priced.summary, priced.to_order(0).lines) == (b"", "", (open_amount_line(350),))
 
 
+@pytest.mark.parametrize("header", ["@", "@~600"])
+def test_page_without_a_price_list_can_order_amounts(header):
+    assert order(f"{header} 2 amount 3.50, 1 amount 1.00").total_minor == 800
+
+
 def test_fiscal_venue_sells_amounts_as_the_open_product():
     assert goods(order("beer, amount 1.20", BEER, BAR, is_fiscal=True)) == [(1, 1, 650, 2000), (2, 1, 120, 2000)]
     with pytest.raises(LocalError, match="no product 'Bar'"):
@@ -55,7 +60,10 @@ def test_invalid_amount_is_refused(typed):
 
 def test_product_name_wins_over_the_keyword():
     products = Product(1, "Amount", "", 100, None), Product(2, "Amount 5", "", 200, None)
-    assert order("amount, amount 5, amount 7", *products).summary == "1 Amount, 1 Amount 5, 1 x EUR 7.00"
+    priced = order("amount, amount 5, amount 7", *products)
+    assert priced.summary == "1 Amount, 1 Amount 5, 1 x EUR 7.00"
+    refunds = [refund(sold(priced), typed, *products).total_minor for typed in ("amount", "amount 5", "amount 7")]
+    assert refunds == [-100, -200, -700]
 
 
 @pytest.mark.parametrize("is_fiscal", [False, True])

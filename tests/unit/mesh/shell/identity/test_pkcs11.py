@@ -185,3 +185,11 @@ def test_machine_without_the_library_says_how_to_get_it(tmp_path):
     command = [sys.executable, "-c", WITHOUT_LIBRARY, str(tmp_path)]
     done = subprocess.run(command, cwd=TREE, capture_output=True, text=True, check=True)
     assert "tapmesh[pkcs11]" in done.stdout and "nothing was signed" in done.stdout
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_pin_file_may_have_a_byte_order_mark(tmp_path, encoding):
+    path = tmp_path / "pin"
+    path.touch(0o600)
+    path.write_text("1234\r\n", encoding)
+    assert pkcs11._read_pin(TokenUri(Path("/module.so"), token="bar", pin_source=path)) == "1234"
