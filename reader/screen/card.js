@@ -72,6 +72,7 @@ export function showCard(face) {
 
 function showActions({ buttons = [], tenders = [], caption = "", addition }) {
   const button = ({ label, act, isLit }) => createElement("button", { type: "button", textContent: label, className: isLit ? "lit" : "", act });
+  query(".card .actions").style.setProperty("--digits", tenders.reduce((sum, { label }) => sum + em(label), 0));
   query(".card .actions").replaceChildren(
     ...(caption ? [createElement("p", { className: "unpaid", textContent: caption })] : []),
     ...(addition ? [Object.assign(button(addition), { className: "wide" })] : []),

@@ -153,20 +153,22 @@ class LiveScreen:
     def current(self, screen: str = CONSOLE) -> ScreenState:
         currency, backlog, machine = self._currency(), self._backlog(), self._machine()
         steady = panels.steady_panel(machine, currency, self._abilities(), self._obstacle(), backlog)
+        last = self._last
         if not self.payments.made_last_sale(screen):
+            last = ""
             steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice not in _ON_LAST_SALE))
         number, transient = self._replies.get(screen, (self.number, self._transient))
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)
         sound = self._sound if number == self.number else None
         if transient is None or remaining_us <= 0:
-            return ScreenState(number, steady, sound, self._last, currency, None, backlog, checkout)
+            return ScreenState(number, steady, sound, last, currency, None, backlog, checkout)
         panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
         if steady.amount and not panel.amount and not panel.attendee:
             # A message for staff must not hide what the guest has to pay.
             title = steady.title if panel.light is Light.PLAIN else panel.title
             panel = replace(panel, title=title, amount=steady.amount, attendee=steady.attendee)
-        last = "" if transient.is_result else self._last
+        last = "" if transient.is_result else last
         return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout)
 
     def _checkout_status(self, screen: str, machine: TapState, *, shows_transient: bool) -> CheckoutStatus:

@@ -16,6 +16,7 @@ export class Orders {
     // Oldest first, as { saved, status, amends }. `saved` is from Order.save(). `status` is "sent", "open" or "unpaid",
     // or "unknown" while the reader is being asked. An amendment holds only the added items until the reader accepts it.
     this.submitted = [];
+    this.hasSubmitted = false;
     this.sending = null; // The latest command, until the reader has answered.
   }
 
@@ -67,6 +68,7 @@ export class Orders {
   send(entry, sending) {
     this.discard(entry.saved.id);
     this.submitted = [...this.submitted, entry].slice(-ORDERS_MAX);
+    this.hasSubmitted = true;
     this.sending = { ...sending, id: entry.saved.id };
     this.save(); // First, so that a reload cannot lose an order that the reader has.
     this.resend();

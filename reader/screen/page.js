@@ -20,7 +20,8 @@ const POLL_MS = 3000;
 const DESK_DELAY_MS = 50; // Redraw the desk after the result has been painted (experiments/015_screen).
 const DEBOUNCE_MS = 250; // A touch this soon after the card changed was aimed at its previous contents.
 
-const small = matchMedia("(orientation: portrait) and (max-height: 700px)"); // A phone: no half for the guest.
+// A phone or a zoomed page has no half for the guest.
+const small = matchMedia("(orientation: portrait) and (max-height: 700px), (max-height: 440px)");
 
 const EMPTY_STATE = {
   light: "plain", word: "", amount: "", unit: "", attendee: "", staff: "", choices: [], offers: [], table: [], qr: "", ms: 0,
@@ -118,7 +119,7 @@ class App {
     if (state.light === "plain") this.drawDesk(isNew);
     else this.deskTimer = setTimeout(() => this.drawDesk(isNew), DESK_DELAY_MS);
     if (!isNew) return;
-    if (this.isOwn || !this.isEntering) play(state.sound);
+    if (this.isOwn || !this.isFree) play(state.sound);
     if (this.isSigningIn && state.refuses) signIn(this);
     this.isSigningIn = false;
     if (state.light === "plain" && state.ms) this.poll(); // A sign-in or drawer command may have changed /about.
@@ -315,7 +316,8 @@ class App {
   // True if the card shows nothing for this screen's guest. A message for staff yields to new input.
   get isFree() {
     const { light, amount, ms, table, qr, offers } = this.state;
-    if (!this.isOwn) return this.isEntering;
+    // A screen that only displays follows every order. One that sells must not seem to approve its own guest.
+    if (!this.isOwn) return this.isEntering || this.orders.hasSubmitted;
     if (!this.sells) return false;
     if (this.isDismissed) return true;
     const isMessage = light === "plain" || (light === "amber" && offers.length > 0);
@@ -323,13 +325,17 @@ class App {
   }
 
   drawCard() {
-    const { state, isFree } = this, hasGuest = !isFree && this.isOwn && (!!state.open_order || !!state.amount);
+    const { state, isFree } = this, change = this.about.takes.includes("cash") ? this.change : 0;
+    const isNextPayment = !isFree && this.isOwn && state.light !== "green" && (!!state.open_order || !!state.amount);
     const notes = [
-      ...(this.change && !hasGuest ? [TEXTS.changeDue(money(this.change))] : []),
+      ...(change && !isNextPayment ? [TEXTS.changeDue(money(change))] : []),
       ...(this.about.clock_is_wrong && isFree ? [TEXTS.clockIsWrong] : []),
     ];
     setUnit(state.unit || state.currency);
-    showCard({ number: state.number, notes, ...(isFree ? this.freeFace(notes) : this.readerFace()) });
+    if (!isFree) showCard({ number: state.number, notes, ...this.readerFace() });
+    else if (this.isEntering) showCard({ number: state.number, notes, ...this.orderFace() });
+    else if (!change) showCard({ number: state.number, notes, ...this.idleFace() });
+    else showCard({ number: state.number, notes: notes.slice(1), ...this.idleFace(), word: TEXTS.changeTitle, sum: money(change), guest: "" });
   }
 
   readerFace() {
@@ -342,18 +348,18 @@ class App {
     };
   }
 
-  // The order being entered or, without one, the last change or the reader's idle state.
-  freeFace(notes) {
+  orderFace() {
+    const staff = this.sells ? "" : TEXTS.otherScreen;
+    return this.hasPrices ? { sum: money(this.order.total), lines: this.lines(), staff } : { word: TEXTS.total, sum: this.desk.amount, staff };
+  }
+
+  idleFace() {
     const { state } = this;
-    if (this.isEntering) {
-      const staff = this.sells ? "" : TEXTS.otherScreen;
-      return this.hasPrices ? { sum: money(this.order.total), lines: this.lines(), staff } : { word: TEXTS.total, sum: this.desk.amount, staff };
-    }
+    if (!this.isOwn) return { staff: state.open_order ? TEXTS.otherScreen : "", actions: cardActions(this) };
     const face = this.isDismissed ? { actions: cardActions(this) } : this.readerFace();
-    const idle = this.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : this.hasPrices ? TEXTS.touch : "";
+    const hint = this.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : this.hasPrices ? TEXTS.touch : "";
     // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
-    if (!face.staff || (state.behind && !state.ms && state.last)) face.staff = idle;
-    return this.change ? { ...face, word: TEXTS.changeTitle, sum: money(this.change), guest: "", notes: notes.slice(1) } : face;
+    return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
   }
 
   drawDesk(isNew) {

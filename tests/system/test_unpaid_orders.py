@@ -71,7 +71,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     staff.page.reload()
     bar.present()
     staff.sees("red", "DECLINED")
-    bar.remove_wristband()
+    bar.wristband.kill()
     staff.choose("Cancel")
     staff.reads("Not paid: 15.50 · 2 Beer, 1 Fries")
 
@@ -166,7 +166,8 @@ def test_two_tabs_keep_their_own_orders_and_change(register):
     assert register.paid() == 500
     ben.page.reload()
     submit(ben)
-    anna.reads("Change 45.00")
+    anna.reads("Another screen is serving a guest.")
+    assert (anna.text(".guest .word span"), anna.text(".guest .sum")) == ("Change", "45.00")
 
     anna.choose("Take over")
     anna.choose("6.00")
