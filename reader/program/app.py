@@ -144,7 +144,15 @@ class _ReaderApp:
         printers = [] if equipment.printing is None else [equipment.printing]
         self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
         self.tap_loop: TapLoop = TapLoop(
-            radio, journal, venue, identity, self.displays, runtime, recorder=recorder, precedence=device.precedence
+            radio,
+            journal,
+            venue,
+            identity,
+            self.displays,
+            runtime,
+            recorder=recorder,
+            precedence=device.precedence,
+            has_antenna=equipment.takes_wristbands,
         )
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal

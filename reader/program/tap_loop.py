@@ -72,8 +72,11 @@ class TapLoop:
         *,
         recorder: LatencyRecorder | None = None,
         precedence: TapPriority | None = None,
+        has_antenna: bool = True,
     ) -> None:
         self._radio = radio
+        self._wait = self._poll if has_antenna else self._idle
+        """Waits for work. A command has to wait for the end of a poll, but ends an idle wait at once."""
         self._journal = journal
         self._venue = venue
         self._display = display
@@ -115,7 +118,7 @@ class TapLoop:
                 self._checkout.tick()
                 if self._checkout.pending:
                     await self._run_effects(None)
-                await self._poll(commands)
+                await self._wait(commands)
         finally:
             with trio.CancelScope(shield=True):
                 await self._runtime.in_thread(self._radio.close)

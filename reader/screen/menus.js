@@ -1,5 +1,6 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
 import { unpaidActions } from "./actions.js";
+import { orderLines } from "./faces.js";
 import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
@@ -14,7 +15,7 @@ export function more(app) {
     desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`), { presets });
 
   // While the previous guest pays, this menu is the only view of the order being entered.
-  const typed = () => app.lines().filter(({ remove }) => remove).map(({ quantity, name, amount: data, remove }) => ({
+  const typed = () => orderLines(app).filter(({ remove }) => remove).map(({ quantity, name, amount: data, remove }) => ({
     name: `${quantity} ${name}`, data, act: () => { remove(); desk.leave(); },
   }));
 

@@ -54,7 +54,7 @@ export class Orders {
 
   // Submit an order. A rejected one returns for editing if it `isNew`, and to the unpaid orders otherwise.
   submit(order, { isNew = true } = {}) {
-    this.send({ saved: order.save(), status: "sent" }, { ids: order.id, command: order.command(), isNew });
+    this.send({ saved: order.save(), status: "sent" }, { ids: order.id, command: order.command(), total: order.total, isNew });
   }
 
   // Add the draft to the open order.
@@ -62,7 +62,7 @@ export class Orders {
     const { open } = this, added = this.takeDraft(), whole = Order.restore(open, added.prices);
     whole.join(added);
     added.id = randomId();
-    this.send({ saved: added.save(), status: "sent", amends: open.id }, { ids: `${added.id}+${open.id}`, command: whole.command(), isNew: true });
+    this.send({ saved: added.save(), status: "sent", amends: open.id }, { ids: `${added.id}+${open.id}`, command: whole.command(), total: whole.total, isNew: true });
   }
 
   send(entry, sending) {

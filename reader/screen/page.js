@@ -1,8 +1,8 @@
 // Entry point: displays the reader's states and sends it commands (reader/screen/page_protocol.py). The page decides
 // nothing about money, and keeps only this screen's unpaid orders.
-import { cardActions } from "./actions.js";
 import { query, setUnit, showCard, warmUp } from "./card.js";
 import { Desk, onButton } from "./desk.js";
+import { cardFace } from "./faces.js";
 import { watchKeyboard } from "./keyboard.js";
 import { signIn } from "./menus.js";
 import { money, setDecimals, toMinor } from "./money.js";
@@ -207,16 +207,6 @@ class App {
     else if (!this.orders.open && !this.orders.sending) this.isAdding = false;
   }
 
-  // Return the order's lines as { quantity, name, amount, remove }. Lines without `remove` follow from the others.
-  lines() {
-    const { order } = this, note = (name) => ({ quantity: "", name, amount: "" });
-    const lines = order.lines().map(({ quantity, product, isBack, isAutomatic, amount }) => ({
-      quantity, name: isBack ? TEXTS.back(product.name) : product.name, amount: money(amount),
-      remove: isAutomatic ? null : () => { order.removeOne(product, { back: isBack }); this.edited(); },
-    }));
-    return [...lines, ...(order.less ? [note(TEXTS.less[order.less])] : []), ...order.withdrawn.map((name) => note(TEXTS.withdrawn(name)))];
-  }
-
   // -- Paying --
 
   do(command) {
@@ -325,41 +315,8 @@ class App {
   }
 
   drawCard() {
-    const { state, isFree } = this, change = this.about.takes.includes("cash") ? this.change : 0;
-    const isNextPayment = !isFree && this.isOwn && state.light !== "green" && (!!state.open_order || !!state.amount);
-    const notes = [
-      ...(change && !isNextPayment ? [TEXTS.changeDue(money(change))] : []),
-      ...(this.about.clock_is_wrong && isFree ? [TEXTS.clockIsWrong] : []),
-    ];
-    setUnit(state.unit || state.currency);
-    if (!isFree) showCard({ number: state.number, notes, ...this.readerFace() });
-    else if (this.isEntering) showCard({ number: state.number, notes, ...this.orderFace() });
-    else if (!change) showCard({ number: state.number, notes, ...this.idleFace() });
-    else showCard({ number: state.number, notes: notes.slice(1), ...this.idleFace(), word: TEXTS.changeTitle, sum: money(change), guest: "" });
-  }
-
-  readerFace() {
-    if (this.isDismissed && this.state.qr) return { actions: cardActions(this) };
-    const { light, word, amount, attendee, staff, part, table, qr } = this.state;
-    return {
-      light, sum: amount, guest: attendee, part, table, qr, actions: cardActions(this),
-      word: light === "plain" ? word.slice(0, 1) + word.slice(1).toLowerCase() : word,
-      staff: this.isOwn ? staff : TEXTS.otherScreen,
-    };
-  }
-
-  orderFace() {
-    const staff = this.sells ? "" : TEXTS.otherScreen;
-    return this.hasPrices ? { sum: money(this.order.total), lines: this.lines(), staff } : { word: TEXTS.total, sum: this.desk.amount, staff };
-  }
-
-  idleFace() {
-    const { state } = this;
-    if (!this.isOwn) return { staff: state.open_order ? TEXTS.otherScreen : "", actions: cardActions(this) };
-    const face = this.isDismissed ? { actions: cardActions(this) } : this.readerFace();
-    const hint = this.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : this.hasPrices ? TEXTS.touch : "";
-    // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
-    return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
+    setUnit(this.state.unit || this.state.currency);
+    showCard({ number: this.state.number, ...cardFace(this) });
   }
 
   drawDesk(isNew) {

@@ -1,0 +1,53 @@
+// The card's contents: the reader's state or, while the card is free, this screen's order or last change.
+// `app` is the App of page.js.
+import { cardActions } from "./actions.js";
+import { money } from "./money.js";
+import { TEXTS } from "./texts.js";
+
+// Return the argument for showCard().
+export function cardFace(app) {
+  const { state, about, isFree, isOwn, orders: { sending } } = app;
+  const isNextPayment = !isFree && isOwn && state.light !== "green" && (!!state.open_order || !!state.amount);
+  const change = about.takes.includes("cash") && !isNextPayment ? app.change : 0;
+  const warnings = about.clock_is_wrong && isFree ? [TEXTS.clockIsWrong] : [];
+  const notes = change ? [TEXTS.changeDue(money(change)), ...warnings] : warnings;
+  if (!isFree) return { ...readerFace(app), notes };
+  if (app.isEntering) return { ...orderFace(app), notes };
+  if (sending && isOwn) return { word: TEXTS.total, sum: money(sending.total) };
+  return { ...idleFace(app), notes: warnings, ...(change ? { word: TEXTS.changeTitle, sum: money(change), guest: "" } : {}) };
+}
+
+// Return the order's lines as { quantity, name, amount, remove }. Lines without `remove` follow from the others.
+export function orderLines(app) {
+  const { order } = app, note = (name) => ({ quantity: "", name, amount: "" });
+  const lines = order.lines().map(({ quantity, product, isBack, isAutomatic, amount }) => ({
+    quantity, name: isBack ? TEXTS.back(product.name) : product.name, amount: money(amount),
+    remove: isAutomatic ? null : () => { order.removeOne(product, { back: isBack }); app.edited(); },
+  }));
+  return [...lines, ...(order.less ? [note(TEXTS.less[order.less])] : []), ...order.withdrawn.map((name) => note(TEXTS.withdrawn(name)))];
+}
+
+function readerFace(app) {
+  const { light, word, amount, attendee, staff, part, table, qr } = app.state, actions = cardActions(app);
+  if (app.isDismissed && qr) return { actions };
+  return {
+    light, sum: amount, guest: attendee, part, table, qr, actions,
+    word: light === "plain" ? word.slice(0, 1) + word.slice(1).toLowerCase() : word,
+    staff: app.isOwn ? staff : TEXTS.otherScreen,
+  };
+}
+
+function orderFace(app) {
+  const staff = app.sells ? "" : TEXTS.otherScreen;
+  if (!app.hasPrices) return { word: TEXTS.total, sum: app.desk.amount, staff };
+  return { sum: money(app.order.total), lines: orderLines(app), staff };
+}
+
+function idleFace(app) {
+  const { state } = app;
+  if (!app.isOwn) return { staff: state.open_order ? TEXTS.otherScreen : "", actions: cardActions(app) };
+  const face = app.isDismissed ? { actions: cardActions(app) } : readerFace(app);
+  const hint = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? TEXTS.touch : "";
+  // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
+  return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
+}
