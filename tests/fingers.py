@@ -5,26 +5,16 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from tests.chromium import Page
+from tests.tab import Tab
 
-_FIND: Final = """
-  new Promise((done) => {
-    const first = (e) => (e.firstElementChild ?? e).textContent.trim();
-    const look = () => {
-      const seen = [...document.querySelectorAll("button")].filter((e) => e.offsetParent && !e.disabled);
-      const found = seen.find((e) => first(e) === WORDS || e.textContent.trim() === WORDS)?.getBoundingClientRect();
-      if (found) done([found.x + found.width / 2, found.y + found.height / 2]);
-      else setTimeout(look, 5);
-    };
-    look();
-  })
-"""
+_FIND: Final = """[...document.querySelectorAll("button")].find((button) => button.offsetParent && !button.disabled
+  && [button.firstElementChild, button].some((label) => label?.textContent.trim() === WORDS))"""
 TOUCH_GUARD_MS: Final = 260
 """The page ignores touches for about this long after its panel changes."""
 
 
 class Fingers:
-    def __init__(self, page: Page) -> None:
+    def __init__(self, page: Tab) -> None:
         self.page = page
 
     def touch(self, *buttons: str) -> None:
@@ -39,8 +29,8 @@ class Fingers:
         self.touch(words)
 
     def _find(self, words: str) -> list[float]:
-        found: list[float] = self.page.run(_FIND.replace("WORDS", json.dumps(words)).strip())
-        return found
+        box = self.page.until(f"{_FIND.replace('WORDS', json.dumps(words))}.getBoundingClientRect().toJSON()")
+        return [box["x"] + box["width"] / 2, box["y"] + box["height"] / 2]
 
     def type(self, digits: str) -> None:
         """Enter digits on the keypad."""

@@ -6,14 +6,19 @@ import json
 from pathlib import Path
 from typing import Final
 
-from tests.chromium import Page
+from tests.tab import Tab
 
 FINGER_PX: Final = 44
 """Minimum width and height of a button (WCAG 2.2, 2.5.5)."""
+SCROLLING: Final = ".order, .sheet"
 _MEASURE: Final = Path(__file__).with_suffix(".js").read_text()
 
 
-def wrong(page: Page, scrolls: str = ".order, .sheet") -> list[str]:
-    """Return a message for each layout problem. Content inside the `scrolls` selector may overflow."""
-    found: list[str] = page.run(f"{_MEASURE.strip()}({json.dumps(scrolls)}, {FINGER_PX})")
-    return found
+def layout_check(scrolls: str = SCROLLING) -> str:
+    """Return a JavaScript expression for the layout's problems. Content inside the `scrolls` selector may overflow."""
+    return f"{_MEASURE.strip()}({json.dumps(scrolls)}, {FINGER_PX})"
+
+
+def wrong(page: Tab, scrolls: str = SCROLLING) -> list[str]:
+    """Return a message for each layout problem."""
+    return page.run(layout_check(scrolls))

@@ -8,7 +8,11 @@ PATIENCE_S = 60
 """Timeout that only detects hangs."""
 _POLL = """new Promise((done) => {
   const end = performance.now() + 1000, holds = () => { try { return CONDITION } catch { return false } };
-  const look = () => (holds() ? done(true) : performance.now() > end ? done(false) : setTimeout(look, 5));
+  const look = () => {
+    const value = holds();
+    if (value || performance.now() > end) done(value?.constructor === Object ? value : Boolean(value));
+    else setTimeout(look, 5);
+  };
   look();
 })"""
 _WATCH_ERRORS = """(() => {
@@ -45,12 +49,12 @@ class Tab(ABC):
         """Return a base64-encoded PNG of the viewport."""
 
     def until(self, condition):
-        """Wait until a JavaScript expression is true, retrying across page loads."""
+        """Wait until a JavaScript expression is true, retrying across page loads. Return it if it is an object."""
         deadline = time.monotonic() + PATIENCE_S
         while time.monotonic() < deadline:
             try:
-                if self.run(_POLL.replace("CONDITION", condition)):
-                    return
+                if (value := self.run(_POLL.replace("CONDITION", condition))) is not False:
+                    return value
             except BrowserError as error:
                 if not any(word in str(error) for word in ("navigated", "context", "unload", "destroyed")):
                     raise

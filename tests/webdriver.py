@@ -154,7 +154,12 @@ class WebKit(Browser):
         return self._call("POST", "/execute/async", script=f"{promise}.then(arguments[0])", args=[])
 
     def screenshot(self):
-        return self._call("GET", "/screenshot")
+        # The driver waits for the next repaint, so keep the page repainting with a change that cannot be seen.
+        keyframes = "{ boxShadow: ['0 0 0 #0000', '0 0 1px #0001'] }, { duration: 100, iterations: Infinity }"
+        self.run(f"void (window.repainting = document.body.animate({keyframes}))")
+        picture = self._call("GET", "/screenshot")
+        self.run("repainting.cancel()")
+        return picture
 
     def _call(self, method, path, **parameters):
         self._http.request(method, f"/session{self._session}{path}", json.dumps(parameters) if parameters else None)
