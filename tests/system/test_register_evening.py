@@ -10,12 +10,10 @@ from __future__ import annotations
 import csv
 import json
 import random
-import socket
 import subprocess
 import sys
-import threading
 from collections import Counter
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from itertools import product
 from pathlib import Path
 from typing import Any, Final
@@ -35,6 +33,8 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.system.network_printer import NetworkPrinter
+from tests.system.test_printer import FAULTS
 
 NAMES: Final = [
     f"{first} {second}"
@@ -57,26 +57,6 @@ class Register(Reader):
         self.receipts = self.by_wristband_minor = self.by_card_minor = 0
 
 
-class Printer:
-    """A fake printer that is out of paper."""
-
-    def __init__(self) -> None:
-        self._listener = socket.create_server((HOST, 0))
-        self.address = f"{HOST}:{self._listener.getsockname()[1]}"
-        threading.Thread(target=self._serve, daemon=True).start()
-
-    def _serve(self) -> None:
-        with suppress(OSError):
-            while True:
-                connection, _ = self._listener.accept()
-                with connection, suppress(OSError):
-                    while connection.recv(256):
-                        connection.sendall(b"\x7e")
-
-    def close(self) -> None:
-        self._listener.close()
-
-
 class Evening:
     """The venue, its registers and a seeded source of orders."""
 
@@ -92,10 +72,9 @@ class Evening:
         self.gate_port = 0
         self.terminal = stack.enter_context(Program(CARD_TERMINAL, "--port", "0", "--json"))
         cards = f"{HOST}:{self.terminal.until('listening')['port']}"
-        self.printer = Printer()
-        stack.callback(self.printer.close)
+        printer = NetworkPrinter(stack, FAULTS["no paper"][0])
         self.connect_gateway()
-        beside = ("--card-terminal", cards, "--printer", self.printer.address)
+        beside = ("--card-terminal", cards, printer.option)
         linked = ("--peer", f"{HOST}:{self.gate_port}")
         self.bars = [
             Register(name, enrol(self.office, name, "reader", "till"), stack, (*beside, *peers))

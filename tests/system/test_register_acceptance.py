@@ -1,0 +1,311 @@
+"""Thirty guests at one register, served on two tablets in each browser engine and at each screen size.
+
+The reader, gateway, settlement service and browsers are the real programs. The test keeps its own accounts, which the
+drawer, the Z report and the ledger must match. Set TAPMESH_SCREENSHOTS to a directory to save every distinct screen.
+"""
+
+import csv
+import os
+import subprocess
+from contextlib import ExitStack
+from decimal import Decimal
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from tests.engines import ENGINES, open_tab
+from tests.programs import eventually, free_tcp_ports, run_ok
+from tests.system.cashier import (
+    CUP,
+    FAVOURITES,
+    FLOAT,
+    PINS,
+    ROUNDING,
+    STAFF_BEER,
+    VOUCHER,
+    Accounts,
+    Cashier,
+    price,
+    price_list,
+)
+from tests.system.commands import CATALOGUE, SETTLEMENT, STAFF, VENUE
+from tests.system.deployment import (
+    HOST,
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    peer_option,
+    port_of,
+    publish_list,
+    start_gateway,
+    start_settlement,
+)
+from tests.system.inspected_screen import Gallery, InspectedScreen, money
+from tests.system.network_printer import NetworkPrinter
+
+SIZES = ((800, 480), (1024, 768), (390, 844))
+
+
+class Bar:
+    """An event with one register, its printer, a gateway and the ledger."""
+
+    def __init__(self, directory, stack):
+        self.directory, self.accounts = directory, Accounts()
+        office = create_office(directory / "event", cap=200)
+        run_ok(VENUE, "edit", "--venue", office, "--cash-rounding", money(ROUNDING))
+        publish_list(office, CATALOGUE, price_list())
+        publish_list(office, STAFF, "name,pin\n" + "".join(f"{name},{pin}\n" for name, pin in PINS.items()))
+        run_ok(VENUE, "vouchers", "2", money(VOUCHER), "--venue", office, "--out", directory / "vouchers.csv")
+        self.vouchers = [row["number"].replace("-", "") for row in read_csv(directory / "vouchers.csv")]
+        self.ledger = enrol(office, "Ledger", "settlement")
+        settlement = stack.enter_context(start_settlement(self.ledger))
+        gateway = stack.enter_context(start_gateway(enrol(office, "Gate", "gateway"), port_of(settlement)))
+        self.printer = NetworkPrinter(stack)
+        screen, tablets = free_tcp_ports(2)
+        self._options = (f"--screen={screen}", f"--tablets={HOST}:{tablets}", "--card-terminal=by hand")
+        self._options += (self.printer.option, peer_option(gateway))
+        self.reader = Reader(enrol(office, "Forest bar", "reader", "till"), stack)
+
+    def start(self):
+        """Start the reader, and return the address of its own screen."""
+        return self.reader.start(*self._options).first("screen")["address"]
+
+    def ledger_takings(self):
+        path = self.directory / "takings.csv"
+        path.unlink(missing_ok=True)
+        run_ok(SETTLEMENT, "takings", "--dir", self.ledger, "--csv", path)
+        columns = {"cash": "cash", "card": "card", "wristband": "sold", "voucher": "voucher"}
+        return {method: sum(100 * Decimal(row[name]) for row in read_csv(path)) for method, name in columns.items()}
+
+
+def read_csv(path):
+    with path.open(encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def scan_invitation(screen, zbarimg, picture):
+    """Show a pairing code on the bar's own screen, and return the address that a camera reads from it."""
+    screen.touch("Let a tablet in")
+    screen.reads("Scan this with the tablet's camera")
+    screen.inspect()
+    screen.page.picture(picture)
+    screen.touch("Back")
+    return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
+
+
+def serve_cash(anna):
+    """Guests 1 to 10."""
+    anna.order("Beer")
+    anna.choose("Cash")
+    anna.reads("float")
+    anna.key_in(money(FLOAT))
+    anna.pay_cash()
+    with anna.at_most(3):
+        anna.order("Beer")
+        anna.pay_cash()
+    with anna.at_most(3):
+        anna.order("Beer")
+        assert anna.pay_cash(50) == 4150
+    anna.sees("plain", "CHANGE")  # The change outlasts the green light.
+    anna.reads("41.50")
+    anna.enter("Water")
+    anna.reads("Change 41.50")
+    anna.order("Pretzel")
+    anna.pay_cash(typed="7.3")
+    anna.order("Fries")
+    anna.reads("4.35")
+    assert anna.pay_cash(5) == 65
+    with anna.at_most(3):
+        anna.order("Beer", quantity=10)
+    anna.pay_cash(100)
+    with anna.at_most(4):
+        anna.touch("Staff", "Beer")
+        anna.total = STAFF_BEER + CUP
+        anna.order()
+        anna.pay_cash()
+    with anna.at_most(4):
+        anna.enter("Cup back", "Cup back")
+        anna.touch("Give back")
+        anna.pay_out_cash()
+    anna.order("Coffee", "Cup back")
+    anna.pay_cash(5)
+    anna.enter(*FAVOURITES, "Beer", "Cup back")
+    anna.page.until("document.querySelector('.order').offsetParent")  # The previous result leaves the card.
+    anna.touch("More", "Other amount")
+    anna.key_in("1.5")
+    anna.total += 150
+    anna.order()
+    anna.pay_cash(50)
+
+
+def serve_without_cash(ben, vouchers):
+    """Guests 11 to 19, two of whom top up first."""
+    with ben.at_most(4):
+        ben.order("Beer")
+        ben.pay_by_card()
+    ben.touch("Spirits")
+    ben.order("Spirit 5")
+    ben.pay_by_card()
+    ben.top_up("band-1", 40)
+    ben.top_up("band-2", 10)
+    with ben.at_most(2):
+        ben.order("Beer")  # The first product page is back.
+        ben.pay_by_wristband("band-1")
+    ben.order("Lemonade", "Cup back")
+    ben.pay_by_wristband("band-2")
+
+    ben.order("Sausage with bread")
+    ben.pay_by_voucher(vouchers[0])
+    ben.order("Water", quantity=2)
+    ben.pay_by_voucher(vouchers[1])
+
+    ben.order("Coffee")  # The bank card is declined.
+    ben.choose("Card")
+    ben.sees("amber", "CARD CHARGED?")
+    ben.choose("No")
+    ben.pay_cash(5)
+
+    ben.touch("…×")
+    ben.key_in("12")
+    ben.touch("Water")
+    ben.total = 12 * price("Water")
+    ben.order()
+    ben.pay_by_card()
+
+    ben.order("Pretzel")  # The used voucher is declined, and the order remains.
+    ben.enter_voucher(vouchers[0])
+    ben.sees("red", "USED BEFORE")
+    ben.pay_cash()
+
+
+def correct_mistakes(anna):
+    """Guests 20 to 25."""
+    anna.order("Coffee")
+    anna.pay_cash()
+    with anna.at_most(3):  # That was the wrong order.
+        anna.touch("More", "Take back last sale")
+        anna.total = -price("Coffee")
+        anna.pay_out_cash()
+
+    anna.order("Beer", "Pretzel")
+    total = anna.cancel()
+    anna.choose("Change this order")
+    anna.total = total
+    anna.inspect()
+    anna.page.touch(".order li:nth-child(2) button")
+    anna.total -= price("Pretzel")
+    anna.order("Water")
+    anna.pay_cash(20)
+
+    anna.order("Lemonade")
+    anna.touch("Water")
+    anna.choose("Add 2.50 to this order")
+    anna.total += price("Water")
+    anna.pay_cash()
+
+    anna.order("Sausage with bread")  # This guest fetches money, while the next one pays only their own order.
+    total = anna.cancel()
+    anna.order("Water")
+    anna.pay_by_wristband("band-1")
+    anna.resume(total)
+    anna.pay_cash(10)
+
+    anna.order("Beer")
+    anna.reader.present("blank")
+    anna.sees("red", "DECLINED")
+    anna.reader.wristband.kill()
+    anna.choose("Pay another way")
+    anna.pay_cash(10)
+
+
+def survive_interruptions(anna, ben, bar):
+    """Guests 26 to 30."""
+    anna.enter("Beer", "Coffee")
+    ben.order("White wine spritzer")
+    anna.inspect()
+    ben.pay_cash(20)
+    anna.order()
+    anna.pay_by_card()
+
+    ben.enter("Water", "Pretzel")
+    ben.page.reload()
+    ben.order()
+    ben.page.reload()
+    ben.sees("plain", "TO PAY")
+    ben.pay_cash()
+
+    anna.order("Beer", quantity=2)
+    total, anna.total = anna.total, None
+    bar.reader.program.kill()
+    anna.sees("plain", "ONE MOMENT")
+    bar.start()
+    anna.reads(f"Not paid: {money(total)}")
+    ben.order("Lemonade")
+    ben.pay_by_wristband("band-1")
+    anna.resume(total)
+    anna.pay_cash(20)
+
+
+def close_day(anna, bar):
+    """Count the drawer, and compare the Z report and the ledger with the test's accounts."""
+    accounts = bar.accounts
+    anna.touch("More", "Drawer", "Count and close")
+    anna.key_in(money(accounts.drawer))
+    anna.reads("That is as expected.")
+    anna.touch("Yes, close the day")
+    report = bar.reader.program.until("report")
+    anna.reads("Counted")
+    anna.inspect()
+    assert (report["z"], report["drawer"]["expected_minor"]) == (1, accounts.drawer)
+    assert report["receipts"] == 31, "thirty guests and one refund"
+    assert {name: one["in_minor"] - one["back_minor"] for name, one in report["tenders"].items()} == accounts.tenders
+    assert {name: (one["receipts"], one["minor"]) for name, one in report["cashiers"].items()} == {
+        name: (len(sales), sum(sales)) for name, sales in accounts.sales_by_cashier.items()
+    }
+    paper = bar.printer.paper("Counted")
+    assert all(text in paper for text in (money(accounts.drawer), *PINS))
+
+    eventually(lambda: bar.ledger_takings() == accounts.tenders)
+    ledger = ledger_report(bar.ledger)
+    assert ledger["balanced"]
+    assert -ledger["accounts"]["card_liability"] == accounts.top_ups - accounts.tenders["wristband"]
+
+
+def engines_and_sizes():
+    """Yield all nine pairs. `full` runs each engine and each size once, and `soak` the rest."""
+    for engine, size in product(ENGINES, SIZES):
+        tier = pytest.mark.full if ENGINES.index(engine) == SIZES.index(size) else pytest.mark.soak
+        yield pytest.param(engine, size, id=f"{engine}-{size[0]}x{size[1]}", marks=tier)
+
+
+@pytest.mark.proves("C24", "S3.12", "S3.13")
+@pytest.mark.parametrize(("engine", "size"), list(engines_and_sizes()))
+def test_drawer_ties_out_after_thirty_guests_on_two_tablets(engine, size, tmp_path, require_program, request):
+    screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
+    gallery = Gallery(screenshots and Path(screenshots) / request.node.callspec.id)
+    with ExitStack() as stack:
+
+        def start_browser(profile, address):
+            return stack.enter_context(open_tab(engine, require_program, tmp_path / profile, address, size))
+
+        bar = Bar(tmp_path, stack)
+        first = start_browser("first", bar.start())
+        own_screen = InspectedScreen(first, gallery)
+        own_screen.reads("Your PIN")
+        own_screen.touch("Back", "More", "Tablets")
+        scan = (own_screen, require_program("zbarimg"), tmp_path / "code.png")
+        second = start_browser("second", scan_invitation(*scan))
+        ben = Cashier("Ben", second, gallery, bar)
+        first.navigate(scan_invitation(*scan))
+        first.watch_errors()
+        anna = Cashier("Anna", first, gallery, bar)
+
+        serve_cash(anna)
+        serve_without_cash(ben, bar.vouchers)
+        correct_mistakes(anna)
+        survive_interruptions(anna, ben, bar)
+        close_day(anna, bar)
+        assert first.errors() + second.errors() == []
+    assert {name: problems for name, problems in gallery.problems.items() if problems} == {}
