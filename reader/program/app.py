@@ -103,7 +103,7 @@ async def serve(
         async with trio.open_nursery() as nursery:
             await app.start_screens(nursery, screens)
             app.start_background_tasks(nursery)
-            nursery.start_soon(app.tap_loop.run, receive)
+            nursery.start_soon(partial(app.tap_loop.run, receive, has_antenna=equipment.takes_wristbands))
             report_stale_orders(stale_orders, app.displays.show_rejection, device.alerts)
             _report_missing_seller(program)
             await app.read_console(is_full_screen=screens.fills_terminal)
@@ -144,15 +144,7 @@ class _ReaderApp:
         printers = [] if equipment.printing is None else [equipment.printing]
         self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
         self.tap_loop: TapLoop = TapLoop(
-            radio,
-            journal,
-            venue,
-            identity,
-            self.displays,
-            runtime,
-            recorder=recorder,
-            precedence=device.precedence,
-            has_antenna=equipment.takes_wristbands,
+            radio, journal, venue, identity, self.displays, runtime, recorder=recorder, precedence=device.precedence
         )
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal

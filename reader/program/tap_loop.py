@@ -72,11 +72,8 @@ class TapLoop:
         *,
         recorder: LatencyRecorder | None = None,
         precedence: TapPriority | None = None,
-        has_antenna: bool = True,
     ) -> None:
         self._radio = radio
-        self._wait = self._poll if has_antenna else self._idle
-        """Waits for work. A command has to wait for the end of a poll, but ends an idle wait at once."""
         self._journal = journal
         self._venue = venue
         self._display = display
@@ -106,9 +103,10 @@ class TapLoop:
     def machine(self) -> TapState:
         return self._checkout.machine
 
-    async def run(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
+    async def run(self, commands: trio.MemoryReceiveChannel[Command], *, has_antenna: bool = True) -> None:
         """Process commands and taps until cancelled. Taps are still served after `commands` is closed.
 
+        Without an antenna nothing is polled, so a command never has to wait for the end of a poll.
         Raises `NoReaderDevice` if the NFC reader fails and `StorageError` if the disk does.
         """
         try:
@@ -118,7 +116,7 @@ class TapLoop:
                 self._checkout.tick()
                 if self._checkout.pending:
                     await self._run_effects(None)
-                await self._wait(commands)
+                await (self._poll if has_antenna else self._idle)(commands)
         finally:
             with trio.CancelScope(shield=True):
                 await self._runtime.in_thread(self._radio.close)
