@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache
 from typing import Final
 
@@ -14,33 +14,39 @@ SYNONYMS: Final = {
     # Price lists and deliveries
     "product": """product name, item name, article name, menu item, name, title, artikelname, produktname,
         artikelbezeichnung, produktbezeichnung, bezeichnung, nom du produit, nom de l'article, désignation, libellé,
-        nom, products, item, items, article, artikel, produkt, produit, ware, producto, nombre, artículo, prodotto,
-        articolo, nome, naam, drink, dish, getränk, speise, boisson, plat, description, beschreibung""",
+        productnaam, artikelnaam, nombre del producto, nombre del artículo, nome prodotto, nome articolo, nom, products,
+        item, items, article, artikel, produkt, produit, ware, producto, nombre, artículo, prodotto, articolo, nome,
+        naam, drink, dish, getränk, speise, boisson, plat, description, beschreibung, omschrijving, descripción,
+        descrizione""",
     "price": """gross price, price gross, bruttopreis, preis brutto, vk brutto, verkaufspreis brutto, prix ttc,
-        prix de vente ttc, prix unitaire ttc, tarif ttc, sales price, selling price, sell price, retail price,
-        regular price, default price, variant price, base price, item price, product price, menu price, unit price,
-        list price, standard price, normal price, prices, preis, verkaufspreis, vk, vk preis, einzelpreis, stückpreis,
-        standardpreis, preise, prix, prix de vente, prix unitaire, prix public, tarif, precio, prezzo, prijs, preço,
-        pris, cena, sale price, brutto, ttc, amount, betrag, montant""",
+        prix de vente ttc, prix unitaire ttc, tarif ttc, pv ttc, pu ttc, pvp, prezzo ivato, prezzo lordo, sales price,
+        selling price, sell price, retail price, regular price, default price, variant price, base price, item price,
+        product price, menu price, unit price, list price, standard price, normal price, prices, regulärer preis,
+        tarif régulier, verkoopprijs, reguliere prijs, precio de venta, precio normal, precio unitario,
+        prezzo di vendita, prezzo vendita, prezzo di listino, prezzo unitario, preis, verkaufspreis, vk, vk preis,
+        einzelpreis, stückpreis, standardpreis, preise, prix, prix de vente, prix unitaire, prix public, tarif, precio,
+        prezzo, prijs, preço, pris, cena, sale price, brutto, ttc, amount, betrag, montant""",
     "vat": """vat rate, tax rate, tax rates, tax percentage, vat percentage, sales tax, customer taxes, sales taxes,
         mwst, mwst satz, mehrwertsteuer, mehrwertsteuersatz, ust, ust satz, umsatzsteuer, steuersatz, tva, taux de tva,
-        iva, btw, moms, gst, tax value, tax, taxes, steuer, taxe, tax name""",
+        product vat, taux tva, btw tarief, btw percentage, tipo de iva, tipo iva, aliquota iva, aliquota, iva, btw,
+        moms, gst, tax value, tax, taxes, steuer, taxe, tax name""",
     "vat away": """vat takeaway, takeaway vat, takeaway vat rate, takeaway tax rate, takeaway tax, vat to go,
         mwst außer haus, ust außer haus, steuersatz außer haus, mwst to go, mwst zum mitnehmen, tva à emporter""",
     "category": """category name, product category, item category, reporting category, categories, menu group,
         product group, sales category, kategorie, warengruppe, produktgruppe, artikelgruppe, catégorie, famille, rayon,
-        categoría, categorie, group, gruppe, groupe, section, rubrik, rubrique, accounting group, department,
-        subcategory""",
+        categoría, categorie, product group name, kategorien, productgroep, artikelgroep, familia, reparto, groep,
+        grupo, gruppo, group, gruppe, groupe, section, rubrik, rubrique, accounting group, department, subcategory""",
     "deposit": """deposits, cup deposit, bottle deposit, pfand, becherpfand, flaschenpfand, depot, consigne, caution,
-        statiegeld""",
+        statiegeld, borg, fianza, cauzione""",
     "staff": """staff price, price staff, crew price, price crew, employee price, personalpreis, preis personal,
         mitarbeiterpreis, preis mitarbeiter, helferpreis, prix personnel, prix du personnel, prix staff, prix bénévole,
         prix bénévoles, tarif personnel, tarif bénévole, crew, personal, mitarbeiter, personnel""",
     "bars": "bar, sold at, registers, points of sale, verkaufsstellen, theken, stände, points de vente, buvettes",
     "bar": """bar name, bars, device, register, stall, stand, outlet, location, point of sale, theke, kasse,
-        verkaufsstelle, standort, buvette, caisse, point de vente""",
+        verkaufsstelle, standort, buvette, caisse, point de vente, barra, puesto, locatie, punto de venta,
+        punto vendita""",
     "number": """quantity, qty, count, units, pieces, delivered, quantity delivered, anzahl, menge, stück, stückzahl,
-        stk, liefermenge, quantité, qté, nombre, cantidad, quantità, aantal, amount""",
+        stk, liefermenge, quantité, qté, nombre, cantidad, quantità, aantal, hoeveelheid, unidades, pezzi, amount""",
     # Exports of other point-of-sale systems
     "variation": """variation name, variations, variant, variant name, option 1 value, variant option one value,
         option 1, variante, déclinaison, size, größe, taille""",
@@ -53,24 +59,35 @@ SYNONYMS: Final = {
     "name": """full name, device name, cashier name, staff name, employee name, names, nom, nom complet, gerätename,
         nombre, nome, naam, cashier, employee, staff member, team member, person, staff, mitarbeiter, mitarbeiterin,
         kassierer, caissier, employé, device, gerät, appareil, bezeichnung""",
-    "first name": "given name, forename, vorname, prénom",
-    "last name": "surname, family name, nachname, familienname, nom de famille",
-    "pin": "pin code, pin number, pin nummer, code pin, passcode, pos pin, geheimzahl, code secret",
-    "roles": "role, rolle, rollen, rôles, function, funktion, fonction, permissions",
+    "first name": "given name, forename, vorname, prénom, voornaam",
+    "last name": """surname, family name, nachname, familienname, nom de famille, achternaam, apellido, apellidos,
+        cognome""",
+    "pin": """pin code, pin number, pin nummer, code pin, passcode, pos pin, geheimzahl, code secret, código pin,
+        codice pin""",
+    "roles": "role, rolle, rollen, rôles, function, funktion, fonction, permissions, rol, ruolo",
     "zone": "zones, zone name, area, bereich, secteur, zona",
 }
 """Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
 
 _HEADING_CHARS_MAX: Final = 80
 _BRACKETS: Final = re.compile(r"\([^()]*\)|\[[^\[\]]*\]")
-_WITH_TAX: Final = re.compile(r"\b(?:incl?|including|inkl|inklusive) (?:[0-9]+ )*(?:vat|tax|mwst|ust|tva)\b")
+_TAX: Final = "(?:vat|tax|mwst|ust|tva|iva|btw)"
+_WITH_TAX: Final = re.compile(
+    rf"\b(?:(?:incl?|including|with|inkl|inklusive|mit|inclusief|con) (?:[0-9]+ )*{_TAX}|{_TAX} in[ck]l[a-z]*)\b"
+)
 _CURRENCY_WORDS: Final = {code.lower() for code in CURRENCY_SYMBOLS} | {"euro", "euros", "fr", "kr"}
 _UNITS: Final = re.compile(rf"\b(?:{'|'.join(sorted(_CURRENCY_WORDS))}|in|en|percent|prozent|20[0-9][0-9])\b")
 _OTHER_MEANING: Final = re.compile(
-    r"[0-9]|\b(?:net|netto|ht|ex|excl|excluding|exkl|ohne|without|hors|before|zzgl|cost|ek|purchase|einkauf|achat|old|"
-    r"alt|ancien|cents?|centimes|pence|ct|id|amount|betrag|montant|happy|discount|rabatt|cases?|crates?|boxes|kisten?)\b"
+    r"[0-9]|\b(?:net|nett?o|h ?t|ex|ex[ck]l[a-z]*|escl[a-z]*|ohne|without|hors|sin|senza|zonder|before|plus|zzgl|"
+    r"cost[eo]?|ek|purchase|buy|buying|wholesale|supplier|einkauf|achat|inkoop|compra|acquisto|old|alt|ancien|"
+    r"cents?|centimes|pence|ct|id|amount|betrag|montant|happy|discount|rabatt|cases?|crates?|boxes|kisten?)\b"
 )
 """Words in brackets that make a heading mean something else, as in `Price (net)`."""
+_EXPLICIT: Final = {
+    "price": re.compile(rf"gross|brutto|ttc|{_WITH_TAX.pattern}"),
+    "number": re.compile("^(?:quantity|qty)$"),
+}
+"""Synonyms that tie with the column's own name: beside them, `price` may be a net price and `number` a row number."""
 
 
 def words_of(text: str) -> str:
@@ -86,7 +103,8 @@ def words_of(text: str) -> str:
 def match_columns(headings: Sequence[str], known: Sequence[str]) -> dict[str, list[int]]:
     """Map each known column to the indexes of the headings that match it best. Several indexes are a tie.
 
-    `headings` are in lower case. A column's own name beats every synonym, and a heading serves one column at most.
+    `headings` are in lower case. A column's own name beats its synonyms, except the `_EXPLICIT` ones. A heading serves
+    one column at most.
 
     >>> match_columns(["name", "cost", "prix (€)", "product"], ["product", "price"])
     {'product': [3], 'price': [2]}
@@ -108,13 +126,28 @@ def _match(heading: str, known: tuple[str, ...]) -> tuple[str, int] | None:
     """Return a heading's column and its rank, which is lower for a better match."""
     if heading in known:
         return heading, -1
-    ranks = _ranks(known)
+    match = _synonym(heading, _ranks(known))
+    if match is None:
+        return None
+    column, words = match[0], words_of(heading)
+    if column.startswith("vat") and _names_currency(heading):
+        return None  # an amount of tax, not a rate
+    return (column, -1) if column in _EXPLICIT and _EXPLICIT[column].search(words) else match
+
+
+def _synonym(heading: str, ranks: Mapping[str, tuple[str, int]]) -> tuple[str, int] | None:
+    """Look up a whole heading, and failing that, with a worse rank, the part outside its brackets."""
     if match := ranks.get(_key(heading)):
         return match
-    if _OTHER_MEANING.search(words_of(" ".join(_BRACKETS.findall(heading)))):
+    if _OTHER_MEANING.search(words_of(" ".join(_BRACKETS.findall(heading)).replace("+", " plus "))):
         return None
     match = ranks.get(_key(_BRACKETS.sub(" ", heading)))
     return None if match is None else (match[0], match[1] + len(ranks))
+
+
+def _names_currency(heading: str) -> bool:
+    has_symbol = any(unicodedata.category(character) == "Sc" for character in heading)
+    return has_symbol or not _CURRENCY_WORDS.isdisjoint(words_of(heading).split())
 
 
 @cache

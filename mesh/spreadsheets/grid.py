@@ -39,6 +39,8 @@ class Grid:
     """Whether unquoted commas separate the cells, so that a decimal comma splits a cell in two."""
     name: str = ""
     """The name of the worksheet."""
+    hidden: frozenset[int] = frozenset()
+    """The rows that the worksheet hides or filters out."""
 
     def row(self, line: int) -> int:
         """Return the row in which a spreadsheet shows a line."""

@@ -17,7 +17,7 @@ from mesh.core.currency import BadAmount, Currency
 from mesh.limits import PRODUCT_NAME_CHARS_MAX
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import Note, cell_at
-from mesh.spreadsheets.sections import SkippedRows, find_headings, total_subject, undecorated
+from mesh.spreadsheets.sections import USUAL_HEADINGS, SkippedRows, find_headings, total_subject, undecorated
 from mesh.spreadsheets.sheet import Sheet
 from mesh.spreadsheets.values import parse_amount, parse_flag
 from mesh.spreadsheets.vat import flagged_rate
@@ -119,7 +119,7 @@ class _Totals:
         self._sums = [0]
         """The sum of the first n prices, for each n."""
         self._section_start = self._last_total = 0
-        self._subjects = {""}
+        self._subjects = {"", *USUAL_HEADINGS}
 
     def begin_section(self, name: str) -> None:
         self._section_start = len(self._sums) - 1

@@ -19,13 +19,16 @@ HEADING_HINT: Final = "if it is a heading, end it with a colon"
 
 _TOTAL: Final = (
     "(?:(?:sub|grand|sous) ?)?total(?:s|e| general| ttc)?|(?:zwischen|gesamt|end)?summe|gesamt(?:betrag)?|insgesamt|"
-    "somme|totaux|(?:sub)?totaal"
+    "somme|totaux|(?:sub|eind)?totaal|suma"
 )
 _TOTAL_LABEL: Final = re.compile(rf"(?:{_TOTAL}|sum)(?: (.*))?|(.*?) (?:{_TOTAL}|ergebnis)")
 _DECORATION: Final = "-=*#_~:\u2013\u2014 "
-_USUAL_HEADINGS: Final = frozenset(
+_ABBREVIATION_CHARS_MAX: Final = 3
+"""Capitals this short, such as IPA or VIP, are a heading only at the top or after another heading in capitals."""
+USUAL_HEADINGS: Final = frozenset(
     """drinks beverages food snacks desserts starters mains sides extras beers wines cocktails spirits softs merchandise
     other getranke speisen essen biere weine spirituosen sonstiges boissons nourriture plats entrees vins bieres divers
+    dranken eten bieren wijnen bebidas comida cervezas vinos bevande cibo birre vini
     bars gates readers tills gateways""".split()
 )
 """Last words that mark a heading even if it is not highlighted."""
@@ -91,13 +94,14 @@ def find_headings(sheet: Sheet, name_column: str) -> tuple[dict[int, str], dict[
     gaps_mark_headings = any(0 < bisect(entries, line) < len(entries) for line in after_gap)
     headings: dict[int, str] = {}
     remarks: dict[int, str] = {}
-    accepts_plain = False
+    accepts_plain = has_capital_heading = False
     for (above, _), (line, _) in pairwise([(sheet.header, []), *sheet.rows]):
         if (text := lone.get(line)) is None:
             continue
         below = bisect(entries, line)
         is_set_apart = is_decorated(text) or not names[line]
-        is_highlighted = is_set_apart or (capitals_stand_out and text.isupper())
+        is_abbreviation = len(text) <= _ABBREVIATION_CHARS_MAX and below > 0 and not has_capital_heading
+        is_highlighted = is_set_apart or (capitals_stand_out and text.isupper() and not is_abbreviation)
         if is_remark(text) or not 0 < len(undecorated(text)) <= PRODUCT_NAME_CHARS_MAX:
             remarks[line] = text
         elif below == len(entries):
@@ -106,12 +110,13 @@ def find_headings(sheet: Sheet, name_column: str) -> tuple[dict[int, str], dict[
         elif (
             is_highlighted
             or line in after_gap
-            or words_of(text).rpartition(" ")[2] in _USUAL_HEADINGS
+            or words_of(text).rpartition(" ")[2] in USUAL_HEADINGS
             or (
                 (accepts_plain or not below) and above not in headings and not are_siblings(text, names[entries[below]])
             )
         ):
             headings[line] = text
+            has_capital_heading |= text.isupper()
             # The heading above the first entry shows whether this list sets its headings apart.
             accepts_plain = accepts_plain if below else not (is_highlighted or gaps_mark_headings)
     return headings, remarks
@@ -133,7 +138,7 @@ def are_siblings(first: str, second: str) -> bool:
     return (
         is_numbered
         or left[-1] == right[-1] == "bar"
-        or (left[0] == right[0] == "bar" and right[-1] not in _USUAL_HEADINGS)
+        or (left[0] == right[0] == "bar" and right[-1] not in USUAL_HEADINGS)
     )
 
 

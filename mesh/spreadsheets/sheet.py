@@ -129,6 +129,8 @@ def find_table(
         note(f"Text above the header is not used: {sheet.places([line for line, _ in grid.rows[:position]])}.")
     if repeats := [line for line, other in below if other == cells]:
         note(f"Repetitions of the header are skipped: {sheet.places(repeats)}.")
+    if hidden := [line for line, _ in sheet.rows if line in grid.hidden]:
+        note(f"Hidden rows are read like the others; delete those that do not apply: {sheet.places(hidden)}.")
     return sheet
 
 
@@ -194,9 +196,8 @@ class _HeaderSearch:
         for name in self.known:
             if len(indexes := found.get(name, [])) > 1:
                 rivals = " and ".join(quoted(sheet.headings[index]) for index in indexes[:2])
-                problems.append(
-                    f"duplicate column {name!r}" + ("" if name in sheet.names else f" ({rivals}): keep one")
-                )
+                is_repeated = sheet.names.count(name) > 1
+                problems.append(f"duplicate column {name!r}" + ("" if is_repeated else f" ({rivals}): keep one"))
         problems += [f"missing column {name!r}" for name in self.required if name in missing]
         columns = {name: indexes[0] for name, indexes in found.items() if len(indexes) == 1}
         if problems:

@@ -21,6 +21,8 @@ from mesh.spreadsheets.vat import RATE_COLUMNS, REAL_RATE_MAX
 _WHOLE: Final = re.compile(r"[0-9]{1,6}")
 _CENTS: Final = re.compile(r"[0-9]{1,3}")
 _DECIMAL: Final = re.compile(r"[0-9][.,][0-9]")
+_REMARKS: Final = re.compile(r"note|notiz|remar|comment|kommentar|bemerkung|descri|beschreibung")
+"""Headings of unused columns that hold text."""
 
 
 def find_split_cells(sheet: Sheet, time_columns: Collection[int], currency: Currency, note: Note) -> dict[int, str]:
@@ -70,7 +72,8 @@ class _NextColumn:
     def __init__(self, sheet: Sheet, index: int, *, is_rate: bool, is_amount: bool) -> None:
         self._is_rate, self._is_amount = is_rate, is_amount
         texts = [cell_at(cells, index) for _, cells in sheet.rows]
-        self._is_named_text = index in (sheet.columns.get("category"), sheet.columns.get("bars"))
+        is_remarks = _REMARKS.search(cell_at(sheet.names, index)) is not None
+        self._is_named_text = is_remarks or index in (sheet.columns.get("category"), sheet.columns.get("bars"))
         self._has_other_text = not cell_at(sheet.names, index) or any(text[:1].isalpha() for text in texts)
         self.is_proven = any(
             _DECIMAL.search(cell_at(cells, index - 1)) and cell_at(cells, index)[:1].isdigit()

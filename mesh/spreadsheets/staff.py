@@ -14,7 +14,15 @@ from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
-from mesh.spreadsheets.sections import SkippedRows, is_decorated, is_remark, lines_after_gap, lone_text, total_subject
+from mesh.spreadsheets.sections import (
+    HEADING_HINT,
+    SkippedRows,
+    is_decorated,
+    is_remark,
+    lines_after_gap,
+    lone_text,
+    total_subject,
+)
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 
 COLUMNS: Final = ("name", "pin")
@@ -23,6 +31,10 @@ PIN_DIGITS_MAX: Final = 8
 
 _NAME_PARTS: Final = ("first name", "last name")
 _GROUP_WORDS: Final = re.compile(r"(?:team|crew|shift|schicht)\b|\b(?:equipe|staff|cashiers|volunteers|helfer)\b")
+_PLACE_WORDS: Final = re.compile(
+    r"\b(?:bars?|stage|stand|stall|gate|entrance|kitchen|food|drinks|merch|office|north|south|east|west|day|night|"
+    r"theke|kuche|kasse|einlass|buhne|nord|sud|buvette|cuisine|caisse|entree|scene)\b"
+)
 _PIN: Final = re.compile(r"'?([0-9]+)(?:[.,]00?)?")
 """Digits, perhaps with a spreadsheet's mark for text or with empty decimals."""
 
@@ -93,10 +105,11 @@ def _find_list(data: bytes, note: Note) -> Sheet:
         raise BadSheet(f"{sheet.place(sheet.header)}: missing column 'name'")
     if "name" not in sheet.columns:
         return sheet
-    # Beside `Vorname` or `Prénom`, the column `Name` or `Nom` is the last name. Otherwise it is the whole name.
-    is_last_name = "first name" in sheet.columns and "last name" not in sheet.columns
+    # Beside `Vorname`, the column `Name` is the last name; beside `Apellidos`, `Nombre` is the first name.
+    parts = [part for part in _NAME_PARTS if part in sheet.columns]
+    is_partial = parts == ["first name"] or (parts == ["last name"] and sheet.is_synonym("name"))
     rows = (sheet.texts(cells) for _, cells in sheet.rows)
-    if is_last_name and not any(row["first name"] and row["first name"] in row["name"].split() for row in rows):
+    if is_partial and not any(row[parts[0]] and f" {row[parts[0]]} " in f" {row['name']} " for row in rows):
         return sheet
     return sheet.without(*_NAME_PARTS)
 
@@ -104,7 +117,7 @@ def _find_list(data: bytes, note: Note) -> Sheet:
 def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
     """Return the line, cells and full name of each row that is neither a heading nor a total."""
     people = []
-    headings, skipped = _find_headings(sheet), SkippedRows(sheet)
+    headings, skipped = _find_headings(sheet, note), SkippedRows(sheet)
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
         name = " ".join(filter(None, (texts.get(column) for column in ("first name", "name", "last name"))))
@@ -121,7 +134,7 @@ def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
     return people
 
 
-def _find_headings(sheet: Sheet) -> set[int]:
+def _find_headings(sheet: Sheet, note: Note) -> set[int]:
     """Return the lines that name a group. A name alone is normally a cashier without a PIN, so this needs evidence."""
     headings: set[int] = set()
     after_gap = lines_after_gap(sheet)
@@ -129,12 +142,15 @@ def _find_headings(sheet: Sheet) -> set[int]:
         text, first = lone_text(cells), sheet.rows[0][0]
         if not text or text.isdigit():
             continue
-        names_group = _GROUP_WORDS.search(words_of(text)) and not any(map(str.isdigit, text))
+        words = words_of(text)
+        names_group = _GROUP_WORDS.search(words) and not any(map(str.isdigit, text))
         stands_out = text.isupper() and len(text) > 2 and not "".join(below).isupper() and lone_text(below) is None
         begins_group = line == first or first in headings or line in after_gap
         is_set_apart = is_decorated(text) or not any(sheet.texts(cells).values())
-        if is_set_apart or (begins_group and (names_group or stands_out)):
+        if is_set_apart or (begins_group and (names_group or (stands_out and _PLACE_WORDS.search(words)))):
             headings.add(line)
+        elif begins_group and stands_out:
+            note(f"{quoted(text)} in {sheet.place(line)} is read as a cashier without a PIN; {HEADING_HINT}.")
     return headings
 
 

@@ -121,7 +121,8 @@ def _grid(name: str, values: Sequence[Sequence[object]], layout: Layout) -> Grid
     for (row, column), text in layout.shown.items():
         rows.setdefault(row, [""] * layout.width)[column] = text
     _fill_merged(rows, layout)
-    return Grid(filled_rows((row + 1, cells) for row, cells in sorted(rows.items())), unit="row", name=name)
+    filled = filled_rows((row + 1, cells) for row, cells in sorted(rows.items()))
+    return Grid(filled, unit="row", name=name, hidden=frozenset(row + 1 for row in layout.hidden))
 
 
 def _fill_merged(rows: Mapping[int, list[str]], layout: Layout) -> None:

@@ -2,7 +2,7 @@
 
 calamine allocates the whole rectangle around a sheet's cells, so a small file can demand gigabytes; this pass checks
 the size first. calamine also returns errors such as `#REF!` as empty cells, omits number formats (20 % is 0.2, and the
-PIN 004711 is 4711), and omits the merged cells of .ods files; this pass collects them.
+PIN 004711 is 4711), and omits hidden rows and the merged cells of .ods files; this pass collects them.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ class Layout:
     """The text of each (row, column) whose bare value would mislead."""
     merged: list[tuple[int, int, int]] = field(default_factory=list)
     """The first row, last row and first column of each merged range."""
+    hidden: set[int] = field(default_factory=set)
+    """The rows that are hidden or filtered out."""
     is_rounded: bool = False
     """Whether a number in `shown` has more decimals than its format shows."""
     height: int = 0
@@ -82,7 +84,7 @@ class _Budget:
         if self._rows > WORKBOOK_ROWS_MAX or self._cells > WORKBOOK_CELLS_MAX:
             raise BadSheet(
                 f"the workbook is too large; the limit is {WORKBOOK_ROWS_MAX} rows and {WORKBOOK_CELLS_MAX} filled "
-                "cells in all its sheets"
+                "cells in all its sheets, so copy the list to a new workbook"
             )
         if self._area > WORKBOOK_CELLS_MAX * _SPARSE_FACTOR:
             raise BadSheet(
@@ -129,6 +131,8 @@ def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], no_results: Collection[s
             continue
         row, column = int(element.get("r", row + 2)) - 1, -1
         namespace = element.tag.removesuffix("row")
+        if element.get("hidden") in {"1", "true"}:
+            layout.hidden.add(row)
         for cell in element:
             row, column = _position(cell.attrib["r"]) if "r" in cell.attrib else (row, column + 1)
             if len(cell) == 0:
@@ -173,6 +177,8 @@ def survey_ods(parts: Mapping[str, bytes]) -> dict[str, Layout]:
                 budget.add(layout, rows.stop, columns.stop, len(rows) * len(columns))
                 _ods_cell(layout, cell, rows, columns)
             column = columns.stop
+        if layout.height == rows.stop and element.get(f"{_TABLE}visibility", "visible") != "visible":
+            layout.hidden.update(rows)
         row = rows.stop
     return layouts
 

@@ -88,6 +88,7 @@ def test_forgotten_price_is_not_a_heading(text):
         ("deposit/Beer,6,50", "6,50"),
         ("17-19/Beer,6,50", "6,50"),
         ("remark/Cola,3,cold/Beer,6,20", "6,20"),
+        ("notes/Beer,6,50", "6,50"),
         ("/Beer,6,20", "6,20"),
     ],
 )
@@ -132,6 +133,39 @@ def test_exports_of_other_systems(text):
     assert read(prices, text)[0] == [HALF, PINT]
 
 
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Omschrijving;Inkoopprijs;Verkoopprijs;Btw-tarief;Productgroep",
+        "Artikel;Prijs excl. btw;Prijs incl. btw;BTW;Groep",
+        "Artículo;Precio (sin IVA);PVP;% IVA;Familia",
+        "Descrizione;Prezzo di acquisto;Prezzo di vendita;Aliquota IVA;Reparto",
+        "Prodotto;Prezzo;Prezzo IVA inclusa;IVA;Gruppo",
+        "Libellé;Prix (H.T.);PV TTC;Taux TVA;Famille",
+        "Name;Angebotspreis;Regulärer Preis;USt.;Kategorien",
+        "product_name;product_id;product_price;product_vat;productgroup_name",
+        "Artikel;MwSt (€);Preis;MwSt (%);Gruppe",
+    ],
+)
+def test_selling_price_and_rate_are_told_from_other_amounts(header):
+    assert read(prices, f"{header}/Ale Half;1;3;19;Drinks")[0] == [HALF]
+
+
+@pytest.mark.parametrize("heading", ["Prix (H.T.)", "Precio (sin IVA)", "Prezzo (IVA esclusa)", "Price (+VAT)"])
+def test_net_price_is_not_the_price(heading):
+    with pytest.raises(LocalError, match="missing column 'price'"):
+        read(prices, f"product;{heading}/Beer;5")
+
+
+def test_amount_of_tax_is_not_a_rate():
+    rows, notes = read(prices, "product;price;VAT EUR/Wine;12;2")
+    assert rows == [("Wine", "", 1200, None)] and "'VAT EUR' is not used" in notes
+
+
+def test_total_of_a_usual_group_is_skipped_even_if_outdated():
+    assert read(prices, "product;price/Beer;6/Total drinks;11")[0] == [("Beer", "", 600, None)]
+
+
 def test_own_format_keeps_its_names_and_empty_categories():
     rows, notes = read(prices, "product;price;size;category/Beer;6;0.5 l;Beer / Wine/Cup;2;;")
     assert rows == [("Beer", "Beer / Wine", 600, None), ("Cup", "", 200, None)]
@@ -146,6 +180,16 @@ def test_staff_headings_need_evidence_and_notes_show_no_pin():
     assert read(staff, "name/TOM/Crew bar/Staff 1/Anna")[0] == [
         (name, "") for name in ("TOM", "Crew bar", "Staff 1", "Anna")
     ]
+
+
+def test_name_in_capitals_without_a_pin_is_a_cashier():
+    rows, notes = read(staff, "name;pin/TOM;/Anna;4711")
+    assert rows == [("TOM", ""), ("Anna", "4711")] and "'TOM' in line 2 is read as a cashier" in notes
+
+
+@pytest.mark.parametrize("header", ["Nombre;Apellidos", "Nome;Cognome", "Voornaam;Achternaam"])
+def test_first_and_last_names_are_joined(header):
+    assert read(staff, f"{header}/Ana;Ruiz/Ana;Gil")[0] == [("Ana Ruiz", ""), ("Ana Gil", "")]
 
 
 def test_delivery_with_headings_totals_and_formatted_numbers():
@@ -164,6 +208,9 @@ def test_devices_with_headings_and_a_total():
     ("parser", "text", "cause"),
     [
         (prices, "product,price,bars,category/Beer,6.50,Bar A,Bar B", "'Bar B' looks like another bar"),
+        (prices, "product;price/Beer;6/IPA;/Cola;3", "'IPA' has no price"),
+        (prices, "product;Price;Price incl. VAT/Beer;5;6", "('Price' and 'Price incl. VAT'): keep one"),
+        (stock, "Number;Bar;Product;Quantity/1;Bar A;Beer;24", "('Number' and 'Quantity'): keep one"),
         (prices, "product;Price (USD)/Beer;6", "not in the venue's currency"),
         (prices, "Name;Price;Tax (7%);Tax (19%)/Beer;6;Y;Y", "not '7% and 19%'"),
         (prices, "product;price" + "/a;1" * 5000, "5000 rows; the limit is 500 products"),

@@ -132,3 +132,17 @@ def test_installed_libreoffice_saves_what_we_read(suffix, tmp_path, require_prog
     command = [require_program("soffice"), profile, "--headless", "--convert-to", suffix, DIRECTORY / "event.fods"]
     subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=120)
     assert read_prices((tmp_path / f"event.{suffix}").read_bytes(), EUR) == PRICES
+
+
+@pytest.mark.parametrize(
+    ("suffix", "old", "new"),
+    [
+        ("xlsx", 'hidden="false" customHeight', 'hidden="true" customHeight'),
+        ("ods", "<table:table-row ", '<table:table-row table:visibility="filter" '),
+    ],
+)
+def test_hidden_rows_are_read_and_reported(suffix, old, new):
+    parts, notes = parts_of(workbook(f"event.{suffix}")), []
+    parts = {name: content.replace(old.encode(), new.encode()) for name, content in parts.items()}
+    assert read_prices(zipped(parts), EUR, note=notes.append) == PRICES
+    assert re.search("Hidden rows are read.*: row 5, row 6", " ".join(notes))
