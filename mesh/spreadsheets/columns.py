@@ -23,8 +23,8 @@ SYNONYMS: Final = {
         selling price, sell price, retail price, regular price, default price, variant price, base price, item price,
         product price, menu price, unit price, list price, standard price, normal price, prices, regulärer preis,
         tarif régulier, verkoopprijs, reguliere prijs, precio de venta, precio normal, precio unitario,
-        prezzo di vendita, prezzo vendita, prezzo di listino, prezzo unitario, preis, verkaufspreis, vk, vk preis,
-        einzelpreis, stückpreis, standardpreis, preise, prix, prix de vente, prix unitaire, prix public, tarif, precio,
+        prezzo di vendita, prezzo vendita, prezzo di listino, prezzo unitario, verkaufspreis, vk, vk preis, preis,
+        einzelpreis, stückpreis, standardpreis, preise, prix de vente, prix, prix unitaire, prix public, tarif, precio,
         prezzo, prijs, preço, pris, cena, sale price, brutto, ttc, amount, betrag, montant""",
     "vat": """vat rate, tax rate, tax rates, tax percentage, vat percentage, sales tax, customer taxes, sales taxes,
         mwst, mwst satz, mehrwertsteuer, mehrwertsteuersatz, ust, ust satz, umsatzsteuer, steuersatz, tva, taux de tva,
@@ -80,14 +80,15 @@ _UNITS: Final = re.compile(rf"\b(?:{'|'.join(sorted(_CURRENCY_WORDS))}|in|en|per
 _OTHER_MEANING: Final = re.compile(
     r"[0-9]|\b(?:net|nett?o|h ?t|ex|ex[ck]l[a-z]*|escl[a-z]*|ohne|without|hors|sin|senza|zonder|before|plus|zzgl|"
     r"cost[eo]?|ek|purchase|buy|buying|wholesale|supplier|einkauf|achat|inkoop|compra|acquisto|old|alt|ancien|"
-    r"cents?|centimes|pence|ct|id|amount|betrag|montant|happy|discount|rabatt|cases?|crates?|boxes|kisten?)\b"
+    r"cents?|centimes|pence|ct|id|amount|betrag|montant|happy|discount|rabatt|cases?|crates?|boxes|kisten?|"
+    r"litre|liter|kg)\b"
 )
 """Words in brackets that make a heading mean something else, as in `Price (net)`."""
 _EXPLICIT: Final = {
-    "price": re.compile(rf"gross|brutto|ttc|{_WITH_TAX.pattern}"),
-    "number": re.compile("^(?:quantity|qty)$"),
+    "price": re.compile(rf"selling|gross|brutto|ttc|{_WITH_TAX.pattern}"),
+    "number": re.compile("quantity|qty|delivered"),
 }
-"""Synonyms that tie with the column's own name: beside them, `price` may be a net price and `number` a row number."""
+"""Synonyms that tie with the column's own name: beside them, `price` may be a cost and `number` a row number."""
 
 
 def words_of(text: str) -> str:

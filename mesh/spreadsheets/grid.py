@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
@@ -77,6 +78,11 @@ def check_size(row_count: int, cell_count: int) -> None:
 def cell_at(cells: Sequence[str], index: int) -> str:
     """Return a cell without surrounding spaces, or an empty string beyond the end of the row."""
     return cells[index].strip() if index < len(cells) else ""
+
+
+def single_line(text: str) -> str:
+    """Replace the line breaks and tabs in a name with spaces."""
+    return re.sub(r" ?[\t\r\n]+ ?", " ", text)
 
 
 def quoted(text: str) -> str:

@@ -16,8 +16,15 @@ from typing import Final
 from mesh.core.currency import BadAmount, Currency
 from mesh.limits import PRODUCT_NAME_CHARS_MAX
 from mesh.spreadsheets.columns import words_of
-from mesh.spreadsheets.grid import Note, cell_at
-from mesh.spreadsheets.sections import USUAL_HEADINGS, SkippedRows, find_headings, total_subject, undecorated
+from mesh.spreadsheets.grid import Note, cell_at, single_line
+from mesh.spreadsheets.sections import (
+    USUAL_HEADINGS,
+    SkippedRows,
+    find_headings,
+    is_subtotal,
+    total_subject,
+    undecorated,
+)
 from mesh.spreadsheets.sheet import Sheet
 from mesh.spreadsheets.values import parse_amount, parse_flag
 from mesh.spreadsheets.vat import flagged_rate
@@ -54,7 +61,7 @@ def product_records(sheet: Sheet, vat_flags: Mapping[int, str], currency: Curren
     """Return the rows that are products, with the names and categories that the layout gives them."""
     records = [Record(line, cells, sheet.texts(cells)) for line, cells in sheet.rows]
     for record in records:
-        record.texts["product"] = re.sub(r" ?[\r\n]+ ?", " ", record.texts["product"])
+        record.texts["product"] = single_line(record.texts["product"])
         if vat_flags:
             record.texts["vat"] = flagged_rate(record.cells, vat_flags)
     skipped = SkippedRows(sheet)
@@ -120,6 +127,8 @@ class _Totals:
         """The sum of the first n prices, for each n."""
         self._section_start = self._last_total = 0
         self._subjects = {"", *USUAL_HEADINGS}
+        self._rates: set[str] = set()
+        """The VAT rates so far. A row that repeats one is a product, even if its price happens to be a sum."""
 
     def begin_section(self, name: str) -> None:
         self._section_start = len(self._sums) - 1
@@ -136,11 +145,14 @@ class _Totals:
         adds_up = price > 0 and any(
             self._sums[-1] - self._sums[start] == price for start in starts if count > start + 1
         )
-        if subject in self._subjects or (adds_up and (subject is not None or not record.texts["product"])):
+        has_known_rate = record.texts.get("vat", "") in self._rates
+        is_labelled = not record.texts["product"] or (subject is not None and not has_known_rate)
+        if subject in self._subjects or is_subtotal(label) or (adds_up and is_labelled):
             self._last_total = count
             return True
         self._sums.append(self._sums[-1] + price)
         self._subjects.add(words_of(record.texts.get("category", "")[:100]))
+        self._rates |= {record.texts.get("vat", "")} - {""}
         return False
 
 

@@ -22,6 +22,7 @@ _TOTAL: Final = (
     "somme|totaux|(?:sub|eind)?totaal|suma"
 )
 _TOTAL_LABEL: Final = re.compile(rf"(?:{_TOTAL}|sum)(?: (.*))?|(.*?) (?:{_TOTAL}|ergebnis)")
+_SUBTOTAL: Final = re.compile(r"\b(?:(?:sub|sous) ?totaa?le?|(?:zwischen|gesamt)summe)\b")
 _DECORATION: Final = "-=*#_~:\u2013\u2014 "
 _ABBREVIATION_CHARS_MAX: Final = 3
 """Capitals this short, such as IPA or VIP, are a heading only at the top or after another heading in capitals."""
@@ -63,6 +64,11 @@ def total_subject(text: str) -> str | None:
     """
     match = _TOTAL_LABEL.fullmatch(words_of(text[:100]))
     return None if match is None else match[1] or match[2] or ""
+
+
+def is_subtotal(text: str) -> bool:
+    """Return True for a label such as `Subtotal beach`, which unlike `Total Eclipse` is never a name."""
+    return _SUBTOTAL.search(words_of(text[:100])) is not None
 
 
 def lone_text(cells: Sequence[str]) -> str | None:

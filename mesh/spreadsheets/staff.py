@@ -13,7 +13,7 @@ from typing import Final
 from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
 from mesh.spreadsheets.columns import words_of
-from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
+from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted, single_line
 from mesh.spreadsheets.sections import (
     HEADING_HINT,
     SkippedRows,
@@ -32,8 +32,8 @@ PIN_DIGITS_MAX: Final = 8
 _NAME_PARTS: Final = ("first name", "last name")
 _GROUP_WORDS: Final = re.compile(r"(?:team|crew|shift|schicht)\b|\b(?:equipe|staff|cashiers|volunteers|helfer)\b")
 _PLACE_WORDS: Final = re.compile(
-    r"\b(?:bars?|stage|stand|stall|gate|entrance|kitchen|food|drinks|merch|office|north|south|east|west|day|night|"
-    r"theke|kuche|kasse|einlass|buhne|nord|sud|buvette|cuisine|caisse|entree|scene)\b"
+    r"\b(?:bars?|stage|stand|stall|gate|entrance|kitchen|food|drinks|merch|office|theke|kuche|kasse|einlass|buhne|"
+    r"buvette|cuisine|caisse|entree|scene)\b|^(?:north|south|east|west|nord|sud)$"
 )
 _PIN: Final = re.compile(r"'?([0-9]+)(?:[.,]00?)?")
 """Digits, perhaps with a spreadsheet's mark for text or with empty decimals."""
@@ -120,7 +120,7 @@ def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
     headings, skipped = _find_headings(sheet, note), SkippedRows(sheet)
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
-        name = " ".join(filter(None, (texts.get(column) for column in ("first name", "name", "last name"))))
+        name = single_line(" ".join(filter(None, map(texts.get, ("first name", "name", "last name")))))
         subject = total_subject(name)
         if line in headings:
             skipped.add("as a heading", line, name)
@@ -149,7 +149,7 @@ def _find_headings(sheet: Sheet, note: Note) -> set[int]:
         is_set_apart = is_decorated(text) or not any(sheet.texts(cells).values())
         if is_set_apart or (begins_group and (names_group or (stands_out and _PLACE_WORDS.search(words)))):
             headings.add(line)
-        elif begins_group and stands_out:
+        elif stands_out or names_group:
             note(f"{quoted(text)} in {sheet.place(line)} is read as a cashier without a PIN; {HEADING_HINT}.")
     return headings
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -270,8 +271,9 @@ def test_register_whose_sales_are_a_day_old_gets_a_new_system(world: World) -> N
     with world.agent() as agent:
         assert "fiscal reset" in agent.until("trouble")["text"]
     unsent = world.directory / "unsent.csv"
-    assert "2 sales are left" in world.does("reset", "Bar A", "--dir", world.settlement, "--unsent", unsent)
-    assert len(unsent.read_text().splitlines()) == 3
+    options = "--dir", world.settlement, "--unsent", unsent, "--decimal-comma"
+    assert "2 sales are left" in world.does("reset", "Bar A", *options)
+    assert re.fullmatch(r"receipt;time;with VAT\n(\d;[^;]+;\d+,\d\d\n){2}", unsent.read_text())
     assert "2 for the accountant" in world.does("status", "--dir", world.settlement)
     world.sells(1)
     with world.agent() as agent:

@@ -53,6 +53,12 @@ def test_headings_become_categories_and_totals_are_skipped(text):
 def test_products_may_resemble_totals():
     rows, _ = read(prices, "product;price/Roll;4/Tea;5/Dim Sum;9/Total Eclipse;8")
     assert len(rows) == 4
+    assert len(read(prices, "product;price;vat/Roll;4;20/Tea;5;20/Total Eclipse;9;20")[0]) == 3
+
+
+def test_line_breaks_and_tabs_in_names_are_spaces():
+    assert read(prices, "product;price/Pale\tale;6")[0] == [("Pale ale", "", 600, None)]
+    assert read(staff, 'name;pin/"Anna/Roth";4711')[0] == [("Anna Roth", "4711")]
 
 
 @pytest.mark.proves("C20")
@@ -144,6 +150,7 @@ def test_exports_of_other_systems(text):
         "Libellé;Prix (H.T.);PV TTC;Taux TVA;Famille",
         "Name;Angebotspreis;Regulärer Preis;USt.;Kategorien",
         "product_name;product_id;product_price;product_vat;productgroup_name",
+        "Artikel;Preis;Verkaufspreis;MwSt;Gruppe",
         "Artikel;MwSt (€);Preis;MwSt (%);Gruppe",
     ],
 )
@@ -151,8 +158,10 @@ def test_selling_price_and_rate_are_told_from_other_amounts(header):
     assert read(prices, f"{header}/Ale Half;1;3;19;Drinks")[0] == [HALF]
 
 
-@pytest.mark.parametrize("heading", ["Prix (H.T.)", "Precio (sin IVA)", "Prezzo (IVA esclusa)", "Price (+VAT)"])
-def test_net_price_is_not_the_price(heading):
+@pytest.mark.parametrize(
+    "heading", ["Prix (H.T.)", "Precio (sin IVA)", "Prezzo (IVA esclusa)", "Price (+VAT)", "Price (per kg)"]
+)
+def test_net_or_unit_price_is_not_the_price(heading):
     with pytest.raises(LocalError, match="missing column 'price'"):
         read(prices, f"product;{heading}/Beer;5")
 
@@ -162,8 +171,9 @@ def test_amount_of_tax_is_not_a_rate():
     assert rows == [("Wine", "", 1200, None)] and "'VAT EUR' is not used" in notes
 
 
-def test_total_of_a_usual_group_is_skipped_even_if_outdated():
-    assert read(prices, "product;price/Beer;6/Total drinks;11")[0] == [("Beer", "", 600, None)]
+@pytest.mark.parametrize("label", ["Total drinks", "Subtotal beach", "Zwischensumme Theke"])
+def test_evident_total_is_skipped_even_if_outdated(label):
+    assert read(prices, f"product;price/Beer;6/{label};11")[0] == [("Beer", "", 600, None)]
 
 
 def test_own_format_keeps_its_names_and_empty_categories():
@@ -182,9 +192,10 @@ def test_staff_headings_need_evidence_and_notes_show_no_pin():
     ]
 
 
-def test_name_in_capitals_without_a_pin_is_a_cashier():
-    rows, notes = read(staff, "name;pin/TOM;/Anna;4711")
-    assert rows == [("TOM", ""), ("Anna", "4711")] and "'TOM' in line 2 is read as a cashier" in notes
+@pytest.mark.parametrize("name", ["TOM", "TOM WEST"])
+def test_name_in_capitals_without_a_pin_is_a_cashier(name):
+    rows, notes = read(staff, f"name;pin/{name};/Anna;4711")
+    assert rows == [(name, ""), ("Anna", "4711")] and f"'{name}' in line 2 is read as a cashier" in notes
 
 
 @pytest.mark.parametrize("header", ["Nombre;Apellidos", "Nome;Cognome", "Voornaam;Achternaam"])
@@ -210,6 +221,8 @@ def test_devices_with_headings_and_a_total():
         (prices, "product,price,bars,category/Beer,6.50,Bar A,Bar B", "'Bar B' looks like another bar"),
         (prices, "product;price/Beer;6/IPA;/Cola;3", "'IPA' has no price"),
         (prices, "product;Price;Price incl. VAT/Beer;5;6", "('Price' and 'Price incl. VAT'): keep one"),
+        (prices, "product;Price;Selling price/Beer;2;6", "('Price' and 'Selling price'): keep one"),
+        (stock, "Bar;Product;Quantity;Delivered/Bar A;Beer;24;12", "('Quantity' and 'Delivered'): keep one"),
         (stock, "Number;Bar;Product;Quantity/1;Bar A;Beer;24", "('Number' and 'Quantity'): keep one"),
         (prices, "product;Price (USD)/Beer;6", "not in the venue's currency"),
         (prices, "Name;Price;Tax (7%);Tax (19%)/Beer;6;Y;Y", "not '7% and 19%'"),
