@@ -22,15 +22,15 @@ from tests.system.deployment import Reader, create_office, enrol, publish_list
 
 PRODUCTS: Final = 300
 SIZE: Final = (1024, 768)
-STEPS: Final = (
-    ("product", "Beer 0.4", "document.querySelector('.keys .lit')"),
-    ("pay", "Pay", "document.querySelector('.tenders')"),
-    ("cash", "Cash", "document.querySelector('.actions').textContent.includes('Other')"),
-    ("note_until_paid", "50", "document.querySelector('.faces').dataset.light === 'green'"),
-)
-"""Each step's name, its button, and the condition under which the page has answered."""
+STEPS: Final = {
+    "Beer 0.4": {"product": "document.querySelector('.keys .lit')"},
+    "Pay": {"pay": "!document.querySelector('.keys .lit')", "pay_until_notes": "document.querySelector('.tenders')"},
+    "Cash": {"cash": "document.querySelector('.actions').textContent.includes('Other')"},
+    "50": {"note_until_paid": "document.querySelector('.faces').dataset.light === 'green'"},
+}
+"""The buttons of one sale, each with the named conditions under which the page has answered."""
 # A task that is queued from an animation frame callback runs once that frame has been laid out and painted.
-_ARM: Final = """void (window.answered = new Promise((done) => addEventListener("pointerdown", ({ timeStamp }) => {
+_ARM: Final = """void (window.NAME = new Promise((done) => addEventListener("pointerdown", ({ timeStamp }) => {
   const observer = new MutationObserver(() => {
     if (!(CONDITION)) return;
     observer.disconnect();
@@ -42,21 +42,23 @@ _ARM: Final = """void (window.answered = new Promise((done) => addEventListener(
 }, { capture: true, once: true })))"""
 
 
-def measure(engine: str, sales: int, directory: Path, stack: ExitStack) -> dict[str, list[float]]:
+def measure(engine: str, sales: int, directory: Path, stack: ExitStack, *, nfc: bool) -> dict[str, list[float]]:
     """Make cash sales, and return each step's response times in milliseconds."""
     office = create_office(directory / "event")
     rows = "".join(f"{product.name};5.50;20;{product.category}\n" for product in products(PRODUCTS) if product.category)
     publish_list(office, CATALOGUE, f"product;price;vat;category\n{rows}")
     reader = Reader(enrol(office, "Bar A", "reader"), stack)
-    address = reader.start("--screen", "0").first("screen")["address"]
+    address = reader.start("--screen", "0", nfc=nfc).first("screen")["address"]
     reader.request("float 100")
     staff = Fingers(stack.enter_context(open_tab(engine, shutil.which, directory / "profile", address, SIZE)))
     durations = defaultdict(list)
     for _ in range(sales):
-        for name, button, condition in STEPS:
-            staff.page.run(_ARM.replace("CONDITION", condition))
+        for button, conditions in STEPS.items():
+            for name, condition in conditions.items():
+                staff.page.run(_ARM.replace("NAME", name).replace("CONDITION", condition))
             staff.choose(button)
-            durations[name].append(staff.page.run("answered"))
+            for name in conditions:
+                durations[name].append(staff.page.run(name))
     return durations
 
 
@@ -64,16 +66,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--engine", choices=ENGINES, action="append", help="default: all")
     parser.add_argument("--sales", type=int, default=40)
+    parser.add_argument("--stall", action="store_true", help="no NFC reader, whose polls delay each command")
     arguments = parser.parse_args()
     for engine in arguments.engine or ENGINES:
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory, ExitStack() as stack:
-            durations = measure(engine, arguments.sales, Path(directory), stack)
+            durations = measure(engine, arguments.sales, Path(directory), stack, nfc=not arguments.stall)
         ranks = {"p50": arguments.sales // 2, "p95": arguments.sales * 95 // 100, "max": -1}
         steps = {
             step: {name: round(sorted(times)[rank], 1) for name, rank in ranks.items()}
             for step, times in durations.items()
         }
-        print(json.dumps({"engine": engine, "sales": arguments.sales, "ms": steps}), flush=True)
+        print(json.dumps({"engine": engine, "stall": arguments.stall, "ms": steps}), flush=True)
 
 
 if __name__ == "__main__":

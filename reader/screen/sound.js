@@ -24,11 +24,22 @@ export function play(name) {
   }
 }
 
-// By default browsers block audio until the first completed touch or key press. Calls `changed(isSilent)`.
+// By default browsers block audio until the first completed touch or key press, and iOS again after an interruption.
+// Calls `changed(needsTouch)`. A device without audio output stays silent, but stops asking for a touch.
 export function watchSound(changed) {
-  const tell = () => changed(audio.state !== "running");
-  audio.addEventListener("statechange", tell);
-  const resume = () => audio.resume().catch(tell); // WebKit rejects this on a device without audio output.
+  let wasTouched = false; // Since the audio state last changed.
+  const tell = () => changed(audio.state !== "running" && !wasTouched);
+  audio.addEventListener("statechange", () => {
+    wasTouched = false;
+    tell();
+  });
+  const resume = () => {
+    if (audio.state === "running") return;
+    audio.resume().catch(() => undefined); // WebKit rejects this without audio output.
+    if (wasTouched) return;
+    wasTouched = true;
+    tell();
+  };
   for (const event of ["pointerup", "keydown"]) addEventListener(event, resume);
   setTimeout(tell, 300);
 }
