@@ -65,6 +65,7 @@ class Browser(ExitStack, Tab):
         while connection.connect_ex(("127.0.0.1", self._port)):
             assert time.monotonic() < deadline, "the browser did not start"
             time.sleep(POLL_S)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(PATIENCE_S)
         return connection
 

@@ -349,8 +349,10 @@ def test_blocked_sound_is_shown_and_enabled_by_any_touch(
     with reader(device, field.port) as selling, Chromium(require_program("chromium"), tmp_path / "strict") as browser:
         staff = Fingers(browser.open(selling.until("screen")["address"]))
         staff.reads("Touch for sound")
+        staff.page.run("const { resume } = AudioContext.prototype")
+        staff.page.run("void (AudioContext.prototype.resume = function () { return resume.call(window.audio = this) })")
         staff.type("1")
-        staff.page.until("!document.body.innerText.includes('Touch for sound')")
+        staff.page.until("audio.state === 'running' && !document.body.innerText.includes('Touch for sound')")
 
 
 @pytest.mark.full
