@@ -13,6 +13,8 @@ from reader.screen.origin import Origin
 from reader.screen.page_protocol import OutcomeQuery, PageCommand, encode_missed, encode_outcomes
 
 TOUCHES_WAITING_MAX: Final = 32
+_REQUESTS_WAITING_MAX: Final = 8 * TOUCHES_WAITING_MAX
+"""The extra room is for queries: a page submits no further order until its query is answered."""
 
 Respond: TypeAlias = Callable[[str], None]
 """Sends a message to the page that made a request, without blocking."""
@@ -28,14 +30,15 @@ class TouchQueue:
     def __init__(self, live: LiveScreen) -> None:
         self._live = live
         self._send, self._receive = trio.open_memory_channel[tuple[PageCommand | OutcomeQuery, str, Respond]](
-            TOUCHES_WAITING_MAX
+            _REQUESTS_WAITING_MAX
         )
 
     def put(self, request: PageCommand | OutcomeQuery, screen: str, respond: Respond) -> None:
         """Queue a request without blocking, or reject it if the queue is full."""
-        try:
+        limit = _REQUESTS_WAITING_MAX if isinstance(request, OutcomeQuery) else TOUCHES_WAITING_MAX
+        if self._send.statistics().current_buffer_used < limit:
             self._send.send_nowait((request, screen, respond))
-        except trio.WouldBlock:
+        else:
             self._live.show_rejection(_("the reader is busy, and did not take that: touch it again"), screen)
 
     async def run(self, handle: Callable[[str, Origin], Awaitable[None]]) -> None:
