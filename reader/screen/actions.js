@@ -60,5 +60,6 @@ function paymentActions(app, can, command) {
   // Unless the guest just holds a wristband to the reader, staff must choose, so highlight the likeliest way.
   const likeliest = choices[0] === "cash" && notes ? tenders[0] : methods[0];
   if (likeliest && (light !== "plain" || part || can("wristband") || !app.about.has_antenna)) likeliest.isLit = true;
-  return { addition: app.canAmend && button(TEXTS.addToOrder(money(app.order.total)), () => app.amend()), tenders, buttons: [...methods, ...cancel] };
+  const { amendment } = app;
+  return { addition: amendment && button(TEXTS.addToOrder(money(amendment.extra)), () => app.amend()), tenders, buttons: [...methods, ...cancel] };
 }

@@ -22,7 +22,7 @@ export function orderLines(app) {
   const { order } = app, note = (name) => ({ quantity: "", name, amount: "" });
   const lines = order.lines().map(({ quantity, product, isBack, isAutomatic, amount }) => ({
     quantity, name: isBack ? TEXTS.back(product.name) : product.name, amount: money(amount),
-    remove: isAutomatic ? null : () => { order.removeOne(product, { back: isBack }); app.edited(); },
+    remove: isAutomatic ? null : () => app.remove(product, { back: isBack }),
   }));
   return [...lines, ...(order.less ? [note(TEXTS.less[order.less])] : []), ...order.withdrawn.map((name) => note(TEXTS.withdrawn(name)))];
 }

@@ -13,7 +13,7 @@ export function watchKeyboard(app) {
     if (key !== "Enter" || text.replaceAll("-", "").length !== VOUCHER_DIGITS) return false;
     if (desk.isOpen) desk.close();
     else if (!app.hasPrices) desk.clear();
-    app.do(`voucher ${text}`);
+    app.redeem(text);
     return true;
   }
 

@@ -22,7 +22,7 @@ from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
 from reader.screen.outcomes import Outcome, PaymentTracker, open_order_id
-from reader.tap.events import Amber, Balance, Green, OrderSettled, Screen, TapNotice
+from reader.tap.events import Amber, Balance, Green, Screen, TapNotice
 from reader.tap.machine import TapState
 from reader.tap.payment_flow import cash_due_minor
 
@@ -92,8 +92,7 @@ class LiveScreen:
         self._update(transient, panels.sound_for(screen), panels.decided_tap_id(screen))
         self._balance = screen if isinstance(screen, Balance) else None
         self._is_about_order = not isinstance(screen, Balance)
-        if isinstance(screen, Green | OrderSettled):
-            self._paid_order = self.payments.record(screen)
+        self._paid_order = self.payments.observe(screen, self._machine())
 
     def outcome(self, order_id: bytes) -> Outcome:
         return self.payments.outcome(order_id, self._machine())

@@ -37,8 +37,8 @@ export function more(app) {
     ...(app.about.tablets ? [entry(menu.tablets, () => tablets(app))] : []),
     ...(app.about.has_staff ? [entry(menu.signIn, () => signIn(app))] : []),
     ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction("sign out"))] : []),
-    ...(app.state.choices.includes("voucher number") ? [
-      entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.do(`voucher ${value}`))),
+    ...(app.isOwn && app.state.choices.includes("voucher number") ? [
+      entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.redeem(value))),
     ] : []),
     ...(app.state.choices.includes("void") ? [entry(menu.void, orderAction(menu.void, "void"))] : []),
     ...(app.orders.unpaid.length ? [entry(menu.unpaid, () => desk.menu(menu.unpaid, unpaid, { wide: true }))] : []),

@@ -1,7 +1,7 @@
 // The price list and the order being entered. This module does not touch the DOM.
 
 import { money, toMinor } from "./money.js";
-import { randomId } from "./store.js";
+import { isId, randomId } from "./store.js";
 import { TEXTS } from "./texts.js";
 
 const DAY = 24 * 60;
@@ -60,6 +60,13 @@ export class Order {
     return { id, list, goods: items(this.goods), back: items(this.back), away, less, tip, minute, begunMs, typed, isTopUp, changedMs: Date.now() };
   }
 
+  // True if `saved` has the form that save() returns. Stored data may be damaged.
+  static isSaved(saved) {
+    const isItem = (item) => [item?.number, item?.price, item?.quantity].every(Number.isInteger);
+    const areItems = (items) => Array.isArray(items) && items.every(isItem);
+    return isId(saved?.id) && areItems(saved.goods) && areItems(saved.back) && Number.isInteger(saved.tip);
+  }
+
   // Invert save(), with the current `prices`. Given the current `minute`, an order that has waited long is priced by it.
   static restore(saved, prices, minute = saved.minute) {
     const { id, away, less, tip, begunMs, typed, isTopUp } = saved, order = new Order(prices);
@@ -96,10 +103,10 @@ export class Order {
     counts.set(product, (counts.get(product) ?? 0) + quantity);
   }
 
-  removeOne(product, { back = false } = {}) {
+  remove(product, { back = false, quantity = 1 } = {}) {
     if (product === TIP) this.tip = 0;
-    const counts = back ? this.back : this.goods, quantity = counts.get(product) ?? 0;
-    if (quantity > 1) counts.set(product, quantity - 1);
+    const counts = back ? this.back : this.goods, left = (counts.get(product) ?? 0) - quantity;
+    if (left > 0) counts.set(product, left);
     else counts.delete(product);
     if (this.isEmpty) Object.assign(this, { minute: undefined, tip: 0, withdrawn: [] });
   }

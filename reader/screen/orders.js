@@ -3,7 +3,7 @@
 // An unpaid order waits here until staff resume or discard it. This module does not touch the DOM.
 
 import { Order } from "./order.js";
-import { load, randomId, save } from "./store.js";
+import { asArray, load, randomId, save } from "./store.js";
 
 const ORDERS_MAX = 20;
 const DRAFT_MS = 5 * 60_000; // After a reload, an older draft is not the present guest's.
@@ -22,11 +22,11 @@ export class Orders {
 
   // Load what an earlier page saved under `key`, and save there from now on.
   restore(key, isReloaded) {
-    const { draft, submitted = [] } = load(key) ?? {};
+    const stored = load(key), draft = Order.isSaved(stored?.draft) ? stored.draft : null;
     this.key = key;
-    this.submitted = submitted.map((entry) => ({ ...entry, status: "unknown" }));
+    this.submitted = asArray(stored?.submitted).filter((entry) => Order.isSaved(entry?.saved));
     if (draft && isReloaded && Date.now() - draft.changedMs < DRAFT_MS) this.draft = Order.restore(draft, this.draft.prices);
-    else if (draft) this.submitted.push({ saved: draft, status: "unknown" });
+    else if (draft) this.submitted.push({ saved: draft });
     this.askAgain();
   }
 
@@ -44,6 +44,16 @@ export class Orders {
     return this.submitted.find(({ status }) => status === "open")?.saved;
   }
 
+  // The open order with the draft added, and the difference that makes, as { whole, extra }. Null if the two cannot be
+  // one order, which has one price list and one discount.
+  get amendment() {
+    const { open, draft } = this;
+    if (!open || this.sending || draft.isEmpty || open.list !== draft.prices.list || (draft.less && draft.less !== open.less)) return null;
+    const whole = Order.restore(open, draft.prices), before = whole.total;
+    whole.join(draft);
+    return { whole, extra: whole.total - before };
+  }
+
   // -- Staff --
 
   takeDraft() {
@@ -59,8 +69,7 @@ export class Orders {
 
   // Add the draft to the open order.
   amend() {
-    const { open } = this, added = this.takeDraft(), whole = Order.restore(open, added.prices);
-    whole.join(added);
+    const { open, amendment: { whole } } = this, added = this.takeDraft();
     added.id = randomId();
     this.send({ saved: added.save(), status: "sent", amends: open.id }, { ids: `${added.id}+${open.id}`, command: whole.command(), total: whole.total, isNew: true });
   }
@@ -85,7 +94,7 @@ export class Orders {
   edit(order) {
     this.discard(order.id);
     if (!this.draft.isEmpty) this.submitted.push({ saved: this.draft.save(), status: "unpaid" });
-    this.draft = order;
+    this.draft = Object.assign(order, { typed: "" });
   }
 
   discard(id) {
@@ -95,14 +104,10 @@ export class Orders {
 
   // -- The reader --
 
-  onState({ open_order: openId, paid_order: paidId, is_own: isOwn, light }) {
-    const before = this.open?.id;
+  onState({ open_order: openId, paid_order: paidId }) {
     this.resolve(openId, "open");
     this.resolve(paidId, "paid");
-    const ended = this.submitted.find(({ saved, status }) => status === "open" && saved.id !== openId);
-    // The reader has recognised this order as an earlier, interrupted one, and reports that one as paid.
-    if (ended && ended.saved.id === before && light === "green" && isOwn && !this.sending) this.resolve(before, "paid");
-    else if (ended) this.doubt([ended]);
+    this.ask(this.submitted.filter(({ saved, status }) => status === "open" && saved.id !== openId));
   }
 
   // The command came too late for the state that it was meant for.
@@ -113,7 +118,7 @@ export class Orders {
   // `canResend` is true if the reader would accept a missed order now.
   onOutcomes(outcomes, canResend) {
     for (const [id, outcome] of Object.entries(outcomes)) {
-      if (this.sending?.id === id && this.sending.missed && canResend) this.resend();
+      if (outcome === "unpaid" && this.sending?.id === id && this.sending.missed && canResend) this.resend();
       else this.resolve(id, outcome);
     }
   }
@@ -121,10 +126,10 @@ export class Orders {
   // After a reconnection, any order may have been paid meanwhile.
   askAgain() {
     this.sending = null;
-    this.doubt(this.submitted);
+    this.ask(this.submitted);
   }
 
-  doubt(entries) {
+  ask(entries) {
     for (const entry of entries) entry.status = "unknown";
     if (entries.length) this.wire.ask(entries.map(({ saved }) => saved.id));
   }
@@ -137,7 +142,8 @@ export class Orders {
     if (entry.amends && outcome !== "unpaid") this.merge(entry);
     Object.assign(entry, { status: outcome, amends: undefined });
     // A restarted reader does not know whether a top-up was made, and resuming it might credit the wristband twice.
-    if (outcome === "paid" || isRejected || (outcome === "unpaid" && entry.saved.isTopUp)) this.discard(id);
+    const mayBePaid = outcome === "paid" || outcome === "unresolved" || (outcome === "unpaid" && entry.saved.isTopUp);
+    if (mayBePaid || isRejected) this.discard(id);
     if (isRejected) this.onRejected(entry.saved);
     this.save();
   }

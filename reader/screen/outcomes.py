@@ -8,10 +8,11 @@ from enum import StrEnum
 from typing import Final, assert_never
 
 from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
+from reader.orders.intent import Basket
 from reader.orders.order_id import id_in_nonce, order_id_of
 from reader.screen.origin import CONSOLE
 from reader.tap import phases
-from reader.tap.events import Green, OrderSettled
+from reader.tap.events import Green, OrderSettled, Screen
 from reader.tap.state import TapState
 
 PAID_ORDERS_MAX: Final = 500
@@ -25,6 +26,8 @@ class Outcome(StrEnum):
     PAID = "paid"
     UNPAID = "unpaid"
     """The order was rejected, cancelled or replaced, timed out, or was lost in a restart."""
+    UNRESOLVED = "unresolved"
+    """A torn tap may have paid the order, which only its wristband can show."""
 
 
 def open_order_id(state: TapState) -> bytes:
@@ -55,12 +58,28 @@ class PaymentTracker:
         self._paid_ids = deque[bytes](maxlen=PAID_ORDERS_MAX)
         self._change_minor: dict[str, int] = {}
         self._last_seller = CONSOLE
+        self._armed: Basket | None = None
 
     def restore(self, paid_ids: Iterable[bytes]) -> None:
         """Add the ids of orders that were paid before the reader started, oldest first."""
         self._paid_ids.extend(paid_ids)
 
-    def record(self, result: Green | OrderSettled) -> bytes:
+    def observe(self, screen: Screen, state: TapState) -> bytes:
+        """Follow the checkout's screens. Return the id of the order that this one reports as paid, or empty bytes."""
+        armed, self._armed = self._armed, state.phase.basket if isinstance(state.phase, phases.Armed) else None
+        if not isinstance(screen, Green | OrderSettled):
+            return b""
+        order_id = self._record(screen)
+        if (
+            isinstance(screen, Green)
+            and armed
+            and order_id_of(armed) != order_id
+            and armed.is_same_order(screen.intent)
+        ):
+            self._paid_ids.append(order_id_of(armed))  # An interrupted order was entered again (tap rule 5).
+        return order_id
+
+    def _record(self, result: Green | OrderSettled) -> bytes:
         """Attribute a completed payment to the operator, and return its order's id."""
         if isinstance(result, Green):
             order_id, change_minor, is_sale = order_id_of(result.intent), 0, result.intent.order is not None
@@ -79,7 +98,9 @@ class PaymentTracker:
         just_paid = b"" if state.last_sale is None else id_in_nonce(state.last_sale.nonce)
         if order_id == just_paid or order_id in self._paid_ids:
             return Outcome.PAID
-        return Outcome.OPEN if order_id == open_order_id(state) else Outcome.UNPAID
+        if order_id == open_order_id(state):
+            return Outcome.OPEN
+        return Outcome.UNRESOLVED if order_id in map(order_id_of, state.torn_intents) else Outcome.UNPAID
 
     def change_minor(self, screen: str) -> int | None:
         return self._change_minor.get(screen, self._change_minor.get(CONSOLE))

@@ -35,6 +35,8 @@ class App {
     this.about = { name: "", minute: 0, needs_sign_in: false, may: [], takes: [] };
     this.change = 0; // Of this screen's latest payment.
     this.submenu = ""; // The open payment submenu: "cash", "another" or none.
+    this.isAdding = false; // True while the order being entered is to join the open one by itself.
+    this.takenOver = ""; // The id of another screen's open order that staff are finishing here.
     this.look = { theme: "dark", stands: "across", ...load("look") };
     this.wire = new Wire(screen.id, {
       onOpen: () => this.orders.askAgain(),
@@ -94,10 +96,9 @@ class App {
     return isOwn || (id !== "" && id === this.takenOver);
   }
 
-  // True if the order being entered can be added to the one that awaits payment.
-  get canAmend() {
-    const { open, sending } = this.orders, { cash_due: due, part } = this.state;
-    return !this.order.isEmpty && open?.list === this.prices.list && this.isOwn && due !== null && !part && !sending;
+  // Orders.amendment, while the open order's payment has not begun.
+  get amendment() {
+    return this.isOwn && this.state.cash_due !== null && !this.state.part ? this.orders.amendment : null;
   }
 
   // -- Messages from the reader --
@@ -108,6 +109,7 @@ class App {
     // A tablet that is being paired has its key only now. Without /about, the reader is closed.
     if (this.state.number === undefined) this.poll().then(() => this.drawHome());
     else if (!state.behind !== !this.state.behind) this.poll();
+    if (state.open_order !== this.takenOver) this.takenOver = "";
     this.state = state;
     this.change = state.change ?? this.change;
     this.since = performance.now();
@@ -152,7 +154,7 @@ class App {
     drawStatus(about);
     // An order in progress keeps its price list.
     if (about.list !== this.prices.list && this.order.isEmpty) await this.loadPrices();
-    else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.sell.list();
+    else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.drawHome();
     if (!this.orders.key && about.list === this.prices.list) {
       this.orders.restore(`orders ${this.screen.id} ${about.name}`, this.screen.isReloaded);
       this.drawHome(); // No buttons are drawn before this, or they would move under a finger.
@@ -167,14 +169,19 @@ class App {
     if (!prices || !this.order.isEmpty) return;
     this.orders.draft = new Order(new Prices(prices));
     this.setLook({});
-    this.sell.list();
+    this.drawHome(); // An unpaid order's total follows the new list.
   }
 
   // -- Entering an order --
 
   add(product, { back = false } = {}) {
+    if (this.order.isEmpty) this.isAdding = !this.about.has_antenna;
     this.order.add(product, this.minute, { back, quantity: this.quantity.take() });
-    this.isAdding = !this.about.has_antenna && (!!this.orders.open || !!this.orders.sending);
+    this.edited();
+  }
+
+  remove(product, { back }) {
+    this.order.remove(product, { back, quantity: this.quantity.take() });
     this.edited();
   }
 
@@ -202,9 +209,12 @@ class App {
   }
 
   // Without wristbands, staff take each payment themselves, so an item that they add meanwhile is the same guest's.
+  // Once a payment has begun or was declined, it may be the next guest's.
   amendAtStall() {
-    if (this.isAdding && this.canAmend) this.amend();
-    else if (!this.orders.open && !this.orders.sending) this.isAdding = false;
+    if (!this.isAdding || this.orders.sending) return;
+    const { amendment } = this;
+    if (!amendment || this.sells) this.isAdding = false;
+    else if (amendment.whole.total) this.amend(); // A total of zero would complete the sale at once.
   }
 
   // -- Paying --
@@ -212,6 +222,11 @@ class App {
   do(command) {
     this.wire.do(command);
     this.submenu = "";
+  }
+
+  // Pay with a voucher, unless this screen is serving another guest than the one who is paying.
+  redeem(voucher) {
+    if (this.isOwn || !this.isFree) this.do(`voucher ${voucher}`);
   }
 
   pay() {
@@ -227,6 +242,7 @@ class App {
   }
 
   amend() {
+    if (!this.amendment) return;
     this.isAdding = false;
     this.orders.amend();
     this.drawSell();
@@ -275,6 +291,7 @@ class App {
 
   openSubmenu(name) {
     this.submenu = name;
+    this.since = performance.now(); // A double touch must not choose from the submenu.
     this.drawCard();
   }
 

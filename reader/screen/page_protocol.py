@@ -12,7 +12,7 @@ WebSocket messages::
 
     reader -> page    a JSON screen state       the next is sent only after `taken`
                       {"missed": NUMBER}        a command was dropped because its state had been replaced
-                      {"outcomes": {ID: ...}}   the answer to `ask`: "open", "paid" or "unpaid"
+                      {"outcomes": {ID: ...}}   the answer to `ask`: "open", "paid", "unpaid" or "unresolved"
                       {"key": KEY}              a newly paired tablet's key (reader/screen/tablets.py)
     page -> reader    taken NUMBER              the state was received
                       painted NUMBER AGO NOW    it was painted AGO microseconds ago; NOW is the page's clock

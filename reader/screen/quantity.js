@@ -30,7 +30,7 @@ export class QuantityKeys {
     this.draw();
   }
 
-  // Return the quantity for an item that is being added. The next one counts once again.
+  // Return the quantity for an item that is being added or removed. The next one counts once again.
   take() {
     const { quantity } = this;
     this.set(1);

@@ -12,7 +12,7 @@ from tests.system.deployment import Reader, create_office, enrol, load_bootstrap
 
 pytestmark = pytest.mark.full
 
-PRICES = "product;price\nBeer;5\nFries;4\nWater;2\n"
+PRICES = "product;price;staff;deposit\nBeer;5;3;\nFries;4;;\nWater;2;;\nCider;6;;Cup\nCup;4;;\n"
 
 
 class Register:
@@ -23,10 +23,15 @@ class Register:
         self.reader, (self._port,) = Reader(enrol(office, "Bar A", "reader", "till"), stack), free_tcp_ports(1)
 
     def start(self, *, nfc=True):
-        self.address = self.reader.start("--screen", str(self._port), nfc=nfc).first("screen")["address"]
+        options = ("--screen", str(self._port), "--card-terminal", "by hand")
+        self.address = self.reader.start(*options, nfc=nfc).first("screen")["address"]
 
-    def open_tab(self):
-        tab = self.browser.open(self.address, 1024, 768)
+    def open_tab(self, script=""):
+        """Open the page. `script` runs before the page's own."""
+        tab = self.browser.open("about:blank", 1024, 768)
+        tab.call("Page.enable")
+        tab.call("Page.addScriptToEvaluateOnNewDocument", source=script)
+        tab.navigate(self.address)
         tab.call("Emulation.setFocusEmulationEnabled", enabled=True)  # A background tab would be throttled.
         tab.watch_errors()
         staff = Fingers(tab)
@@ -173,3 +178,87 @@ def test_two_tabs_keep_their_own_orders_and_change(register):
     anna.choose("6.00")
     assert register.paid() == 600
     assert not has_unpaid_order(anna) and not has_unpaid_order(ben)
+
+
+def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(register):
+    register.start(nfc=False)
+    staff = register.open_tab()
+    submit(staff, "Beer")
+    staff.choose("Card")
+    staff.reads("Yes")
+    staff.touch("Water")  # For the next guest, while this one is at the terminal.
+    staff.choose("No")
+    staff.reads("Add 2.00 to this order")
+    staff.touch("Water")
+    staff.reads("Add 4.00 to this order")
+
+    staff.touch("More", "Who pays less", "Gift", "Pay")
+    assert register.paid() == 0
+    staff.reads("Not paid: 5.00 · 1 Beer")
+    staff.choose("Discard")
+
+    submit(staff, "Fries")
+    staff.touch("Cup back")
+    staff.reads("Add −4.00 to this order")  # It would complete the sale, so it needs a touch of its own.
+    staff.choose("Cancel")
+    staff.choose("−")
+    staff.choose("Discard")
+
+    submit(staff, "Beer")
+    staff.touch("More", "Who pays less", "Gift", "Fries")
+    staff.choose("Cancel")
+    staff.touch("Pay")
+    assert register.paid() == 0
+    staff.reads("Not paid: 5.00 · 1 Beer")  # The gift did not make the beer free.
+    staff.choose("Discard")
+
+    submit(staff, "Staff", "Fries")
+    staff.choose("Card")
+    staff.reads("Yes")
+    staff.touch("Beer")
+    staff.choose("No")
+    staff.choose("Add 3.00 to this order")
+    staff.reads("7.00")
+
+
+def test_second_tab_is_its_own_screen_even_if_duplicated_or_its_storage_is_damaged(register):
+    register.start(nfc=False)
+    anna = register.open_tab()
+    anna.touch("Beer")
+    screen = anna.page.run("sessionStorage.screen")
+    ben = register.open_tab(f"sessionStorage.screen ??= {screen!r}")  # "Duplicate tab" copies the session storage.
+    submit(ben, "Water")
+    assert ben.text(".guest .sum") == "2.00"
+    anna.reads("Another screen is serving a guest.")
+    for key in [*"1" * 20, "Enter"]:  # Anna's scanner must not pay for Ben's guest.
+        anna.page.run(f"dispatchEvent(new KeyboardEvent('keydown', {{ key: {key!r} }}))")
+    ben.choose("Cancel")
+    ben.reads("Not paid: 2.00")
+
+    ben.page.run("""for (const key of Object.keys(localStorage).filter((key) => key.startsWith("orders"))) {
+      const { submitted } = JSON.parse(localStorage[key]);
+      const damaged = [{ id: "x" }, { goods: 1 }].map((damage) => ({ saved: { ...submitted[0]?.saved, ...damage } }));
+      localStorage[key] = JSON.stringify({ draft: 7, submitted: [null, ...damaged, ...submitted] });
+    }
+    localStorage.screens = "{}";""")
+    ben.page.reload()
+    ben.choose("Discard")
+    assert not has_unpaid_order(ben)
+
+
+def test_order_that_is_too_large_returns_and_a_quantity_can_be_taken_off(register):
+    register.start(nfc=False)
+    staff = register.open_tab()
+
+    def choose_quantity():
+        staff.touch("…×")
+        staff.type("999")
+        staff.touch("OK")
+
+    choose_quantity()
+    staff.touch("Beer", "Beer", "Pay")
+    staff.reads("too much for one order")
+    choose_quantity()
+    staff.touch("−")
+    submit(staff)
+    assert staff.text(".guest .sum") == "5.00"

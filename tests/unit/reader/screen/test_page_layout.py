@@ -24,7 +24,7 @@ from reader.screen.page_protocol import RegisterInfo, encode_missed
 from reader.tap.phases import Idle
 from reader.tap.state import TapState
 from tests.chromium import Chromium
-from tests.fingers import Fingers
+from tests.fingers import TOUCH_GUARD_MS, Fingers
 from tests.measured import wrong
 from tests.menu import OFTEN, products
 from tests.still_page import EUR, StillPage, still_page
@@ -333,5 +333,15 @@ def test_page_messages_keep_their_values_and_special_characters(browser):
         assert staff.text(".here") == "`nur` ${hier} 5%: 412.50"
         still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
         staff.choose('B"ar')
-        staff.touch("6.50")
+        staff.choose("6.50")
         assert still.said == ["cash 6.50"]
+
+
+@pytest.mark.full
+def test_double_touch_on_cash_chooses_no_banknote(browser):
+    with still_page(browser) as still:
+        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
+        still.page.run(f"new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS}))")
+        still.page.run("for (const _ of [1, 2]) document.querySelector('.card .actions > button').click()")
+        Fingers(still.page).reads("Other")
+        assert still.said == []

@@ -15,9 +15,10 @@ from reader.orders.order_id import nonce_with_id
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.screen.live import LiveScreen
+from reader.screen.origin import CONSOLE
 from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import OutcomeQuery, PageCommand, PageProtocolError, parse_page_message
-from reader.screen.touch_queue import TouchQueue
+from reader.screen.touch_queue import TOUCHES_WAITING_MAX, TouchQueue
 from reader.tap import events
 from tests.counter import EUR
 
@@ -67,6 +68,29 @@ def test_declined_order_stays_open_until_it_is_paid(bar):
     bar.order(BEN, SECOND, 300)
     bar.tap(1000)
     assert [bar.live.outcome(order_id) for order_id in (FIRST, SECOND)] == [Outcome.PAID] * 2
+
+
+def test_order_whose_torn_tap_may_have_charged_a_wristband_is_not_unpaid(bar):
+    chip = bar.world.chip(1000)
+    bar.order(ANNA, FIRST, 650)
+    bar.show(bar.counter.hold(chip, away_after_write=True))
+    assert bar.live.outcome(FIRST) is Outcome.OPEN
+    bar.order(CONSOLE, SECOND, 300)
+    assert bar.live.outcome(FIRST) is Outcome.UNRESOLVED
+    bar.show(bar.counter.hold(chip))
+    assert bar.live.outcome(FIRST) is Outcome.PAID
+
+
+@pytest.mark.parametrize(("is_declined", "outcome"), [(False, Outcome.PAID), (True, Outcome.UNPAID)])
+def test_earlier_torn_tap_pays_an_identical_order_only_while_that_is_armed(bar, is_declined, outcome):
+    chip = bar.world.chip(1000)
+    bar.order(ANNA, FIRST, 650)
+    bar.show(bar.counter.hold(chip, away_after_write=True))
+    bar.order(CONSOLE, SECOND, 650)
+    if is_declined:
+        bar.tap(100)
+    bar.show(bar.counter.hold(chip))
+    assert (bar.live.outcome(FIRST), bar.live.outcome(SECOND)) == (Outcome.PAID, outcome)
 
 
 def test_resumed_order_keeps_its_id_and_gets_a_new_tap_id(bar):
@@ -144,6 +168,21 @@ async def test_second_of_two_simultaneous_orders_is_missed(bar, nursery):
     await trio.testing.wait_all_tasks_blocked()
     outcomes = {FIRST.hex(): "open", SECOND.hex(): "unpaid"}
     assert list(map(json.loads, responses)) == [{"missed": 0}, {"outcomes": outcomes}]
+
+
+async def test_page_learns_that_a_full_queue_rejected_its_order(bar, nursery):
+    async def handle(command, origin):
+        assert command == "report"
+
+    touches, responses = TouchQueue(bar.live), []
+    for _ in range(TOUCHES_WAITING_MAX):
+        touches.put(PageCommand(0, "report"), BEN, responses.append)
+    touches.put(PageCommand(0, "sale 6.50", FIRST), ANNA, responses.append)
+    touches.put(OutcomeQuery((FIRST,)), ANNA, responses.append)
+    nursery.start_soon(touches.run, handle)
+    await trio.testing.wait_all_tasks_blocked()
+    assert list(map(json.loads, responses)) == [{"outcomes": {FIRST.hex(): "unpaid"}}]
+    assert "busy" in bar.live.current(ANNA).panel.staff
 
 
 def test_order_ids_are_parsed_strictly():
