@@ -5,11 +5,13 @@ import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
+// Return a menu action that closes the menu and sends a command.
+const commandAction = (app, command) => () => { app.desk.close(); app.do(command); };
+
 export function more(app) {
   const { desk } = app, { menu } = TEXTS, can = (action) => app.about.may.includes(action);
   const entry = (name, act, data) => ({ name, act, data });
   const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
-  const commandAction = (command) => () => { desk.close(); app.do(command); };
   const orderAction = (name, command) => () => submitOrder(app, name, command);
   const amountOrderAction = (title, name, command, presets = []) => () =>
     desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`), { presets });
@@ -31,12 +33,12 @@ export function more(app) {
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
     entry(menu.drawer, () => (app.about.needs_sign_in ? signIn(app) : desk.menu(menu.drawer, drawer))),
-    entry(menu.report, commandAction("report")),
+    entry(menu.report, commandAction(app, "report")),
     ...(can("refund") ? [entry(menu.wristbands, () => desk.menu(menu.wristbands, wristbands))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),
     ...(app.about.tablets ? [entry(menu.tablets, () => tablets(app))] : []),
     ...(app.about.has_staff ? [entry(menu.signIn, () => signIn(app))] : []),
-    ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction("sign out"))] : []),
+    ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction(app, "sign out"))] : []),
     ...(app.isOwn && app.state.choices.includes("voucher number") ? [
       entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.redeem(value))),
     ] : []),
@@ -60,8 +62,8 @@ export function more(app) {
     entry(TEXTS.drawer.count, () => count(app)),
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
-    ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction("print z"))] : []),
-    entry(TEXTS.night.close, () => desk.menu(TEXTS.night.ask, () => [entry(TEXTS.night.confirm, commandAction("close"))], { wide: true })),
+    ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []),
+    entry(TEXTS.night.close, () => desk.menu(TEXTS.night.ask, () => [entry(TEXTS.night.confirm, commandAction(app, "close"))], { wide: true })),
   ]);
 
   const wristbands = () => [
@@ -96,7 +98,7 @@ function count(app) {
     const verdict = !drawer ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
     desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
       { name: confirm.again, act: () => { desk.close(); count(app); } },
-      { name: confirm.close, act: () => { desk.close(); app.do(`count ${counted}`); } },
+      { name: confirm.close, act: commandAction(app, `count ${counted}`) },
     ], { wide: true });
   });
 }
@@ -126,10 +128,9 @@ async function tablets(app, payload) {
 async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
   const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || labels.amount}`;
-  const commandAction = (command) => () => { desk.close(); app.do(command); };
   const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${money(sale.total_minor)}`, () => [
-    { name: labels.show, act: commandAction(`receipt ${sale.receipt_id}`) },
-    ...(app.about.prints ? [{ name: labels.print, act: commandAction(`print ${sale.receipt_id}`) }] : []),
+    { name: labels.show, act: commandAction(app, `receipt ${sale.receipt_id}`) },
+    ...(app.about.prints ? [{ name: labels.print, act: commandAction(app, `print ${sale.receipt_id}`) }] : []),
     ...(sale.gives_back ? [] : [
       { name: labels.all, data: money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
       ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ item, quantity }) => item && quantity > 0).map((line) => ({

@@ -90,7 +90,7 @@ export class Orders {
     this.wire.ask([id]);
   }
 
-  // Make `order` the draft. A draft that was being entered waits as an unpaid order.
+  // Make `order` the draft, to be priced by its lines. A draft that was being entered waits as an unpaid order.
   edit(order) {
     this.discard(order.id);
     if (!this.draft.isEmpty) this.submitted.push({ saved: this.draft.save(), status: "unpaid" });
@@ -141,7 +141,7 @@ export class Orders {
     if (this.sending?.id === id) this.sending = null;
     if (entry.amends && outcome !== "unpaid") this.merge(entry);
     Object.assign(entry, { status: outcome, amends: undefined });
-    // A restarted reader does not know whether a top-up was made, and resuming it might credit the wristband twice.
+    // Resuming an order that may be paid could move its money twice. A restarted reader knows nothing of top-ups.
     const mayBePaid = outcome === "paid" || outcome === "unresolved" || (outcome === "unpaid" && entry.saved.isTopUp);
     if (mayBePaid || isRejected) this.discard(id);
     if (isRejected) this.onRejected(entry.saved);

@@ -242,7 +242,6 @@ class App {
   }
 
   amend() {
-    if (!this.amendment) return;
     this.isAdding = false;
     this.orders.amend();
     this.drawSell();
@@ -345,13 +344,13 @@ class App {
   }
 
   drawHome() {
-    this.sell?.list();
+    this.sell.list();
     this.drawCard();
   }
 
   drawSell() {
-    this.sell?.bar();
-    this.sell?.count();
+    this.sell.bar();
+    this.sell.count();
     this.drawCard();
   }
 }
