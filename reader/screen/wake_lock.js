@@ -1,5 +1,6 @@
 // Keeps the screen on while the page is visible. A browser that cannot do so tells staff once to turn auto-lock off.
 import { createElement } from "./card.js";
+import { load, save } from "./store.js";
 import { TEXTS } from "./texts.js";
 
 const HINT_SEEN = "autoLockHintSeen";
@@ -23,7 +24,7 @@ function showHint() {
   const dialog = createElement("dialog", {}, createElement("p", { textContent: TEXTS.autoLock }), ok);
   ok.addEventListener("click", () => {
     dialog.remove();
-    localStorage.setItem(HINT_SEEN, "true");
+    save(HINT_SEEN, true);
   });
   document.body.append(dialog);
   dialog.showModal();
@@ -33,6 +34,6 @@ if (navigator.wakeLock) {
   // WebKit grants the lock only during a user gesture, and a touch counts as one when the finger is lifted.
   for (const event of ["pointerup", "keydown", "visibilitychange"]) document.addEventListener(event, acquire, { capture: true });
   acquire();
-} else if (!localStorage.getItem(HINT_SEEN)) {
+} else if (!load(HINT_SEEN)) {
   showHint();
 }

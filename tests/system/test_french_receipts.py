@@ -1,18 +1,16 @@
 """French receipts with real programs: copies, seller details, VAT on typed amounts, and a replaced register."""
 
 import json
-import socket
 from contextlib import ExitStack
 
 import pytest
 
 from tests.ondisk.event import wait_until
 from tests.ondisk.test_released_supplements import is_acknowledged
-from tests.programs import PATIENCE_S, run, run_ok
+from tests.programs import run, run_ok
 from tests.released import RELEASES, unpack
 from tests.system.commands import CATALOGUE, TAPMESH, VENUE
 from tests.system.deployment import (
-    HOST,
     Reader,
     create_office,
     enrol,
@@ -23,7 +21,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.test_printer import READY, STATUS_REQUEST
+from tests.system.network_printer import NetworkPrinter
 
 SELLER = (
     *("--seller-name", "Riverside SAS", "--seller-address", "1 rue du Port, 75012 Paris"),
@@ -32,27 +30,11 @@ SELLER = (
 pytestmark = pytest.mark.full
 
 
-class Printer:
-    """A network printer that serves one job whenever the test asks for paper."""
-
-    def __init__(self, stack):
-        self._listener = stack.enter_context(socket.create_server((HOST, 0)))
-        self._listener.settimeout(PATIENCE_S)
-        self.option = f"--printer={HOST}:{self._listener.getsockname()[1]}"
-
-    def paper(self):
-        """Return the next receipt, passing over drawer pulses and Z reports."""
-        job = b""
-        while b"Entry" not in job:
-            with self._listener.accept()[0] as connection:
-                while data := connection.recv(4096):
-                    job += data
-                    connection.sendall(bytes(READY[request] for (request,) in STATUS_REQUEST.findall(data)))
-        return job.decode("cp858")
-
+class Printer(NetworkPrinter):
     def print(self, register, command):
+        """Return the printed receipt, passing over drawer pulses and Z reports."""
         register.request(command, "receipt")
-        return self.paper()
+        return self.paper("Entry")
 
 
 def sell(register, amount):
