@@ -8,7 +8,7 @@ import { TEXTS } from "./texts.js";
 export function cardFace(app) {
   const { state, about, isFree, isOwn, orders: { sending } } = app;
   const isNextPayment = !isFree && isOwn && state.light !== "green" && (!!state.open_order || !!state.amount);
-  const change = about.takes.includes("cash") && !isNextPayment ? app.change : 0;
+  const change = about.takes.includes("cash") && !isNextPayment && !state.sheet ? app.change : 0;
   const warnings = about.clock_is_wrong && isFree ? [TEXTS.clockIsWrong] : [];
   const notes = change ? [TEXTS.changeDue(money(change)), ...warnings] : warnings;
   if (!isFree) return { ...readerFace(app), notes };
@@ -45,8 +45,8 @@ function orderFace(app) {
 
 function idleFace(app) {
   const { state } = app;
-  if (!app.isOwn) return { staff: state.open_order ? TEXTS.otherScreen : "", actions: cardActions(app) };
-  const face = app.isDismissed ? { actions: cardActions(app) } : readerFace(app);
+  if (!app.isOwn && state.open_order) return { staff: TEXTS.otherScreen, actions: cardActions(app) };
+  const face = app.isDismissed || !app.isOwn ? { actions: cardActions(app) } : readerFace(app);
   const hint = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? TEXTS.touch : "";
   // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
   return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
