@@ -238,6 +238,7 @@ class App {
     this.desk.typed = "";
     this.quantity.set(1);
     this.sell.firstPage();
+    if (order.less || this.prices.changesByTheHour) this.sell.list(); // The next guest's prices may differ.
     this.drawSell();
   }
 

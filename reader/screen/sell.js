@@ -80,8 +80,9 @@ export function sellKeys(app) {
 
   // Each guest starts on the same page, so that staff can find products by habit.
   function firstPage() {
-    page = "";
     if (!desk.isOpen) desk.grid.firstPage();
+    if (page === [...pages().keys()][0]) return;
+    page = "";
     list();
   }
 
