@@ -64,7 +64,7 @@ def _monotonic_us() -> int:
 def _boot_id() -> str:
     """Return an id that changes with each boot or, if the kernel has none, with each process."""
     try:
-        return _BOOT_ID.read_text(encoding="ascii").strip()
+        return _BOOT_ID.read_bytes().decode().strip()  # A text file would import its codec during the first sale.
     except OSError:
         return os.urandom(16).hex()
 
