@@ -140,7 +140,7 @@ def test_office_does_not_store_codes(event: Path) -> None:
         (b"name,roles\nBar A,reader\nBar A,reader\n", "could be confused"),
         (b"name;roles;zone\nBar A;raeder;north\n", "did you mean 'reader'?"),
         (b"\xef\xbb\xbfname,roles,zone\nBar A,reader,weast\n", "not in the venue configuration"),
-        (b"name,roles\nCaf\xe9,reader\n", "UTF-8"),
+        (b"name,roles\nCaf\xe9,reader\nCAF\xc9,reader\n", "could be confused"),  # Windows-1252
     ],
 )
 @pytest.mark.full
