@@ -43,7 +43,7 @@ from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 
 _NAME_ESCAPES: Final[Mapping[int, Callable[[str], str]]] = {1: str, 2: escape_formula, 3: NameCell}
-"""How each format of the archive writes names.
+"""The way each format of the archive writes names.
 
 Format 1 had no declared.csv, and restarted the perpetual totals with each certificate. Format 3 also escapes names that
 look like numbers or dates, and may have decimal commas. Format 2 is still written where it gives the same tables, so

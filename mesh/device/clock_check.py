@@ -45,11 +45,11 @@ class ClockFault(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ClockEvidence:
-    """What a device knows about the time. Timestamps are Unix milliseconds, or 0 if there is none."""
+    """A device's evidence about the time. Timestamps are Unix milliseconds, or 0 if there is none."""
 
     now_ms: int
     peer_offsets_ms: Sequence[int] = ()
-    """How far each peer's clock is ahead of `now_ms`."""
+    """Each peer's clock offset from `now_ms`; positive if it is ahead."""
     published_ms: int = 0
     own_entry_ms: int = 0
     is_confirmed: bool = False

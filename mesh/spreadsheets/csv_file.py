@@ -16,7 +16,7 @@ SEPARATORS: Final = ",;\t|"
 _DECLARATION: Final = re.compile(r'"?sep=([^\w"\r\n])"?[,;\t ]*(?:\r\n|\r|\n)', re.IGNORECASE)
 """Excel's first line that names the separator. Excel does not show it as a row."""
 _TEXT_FORMULA: Final = re.compile(r'="([^"]*)"')
-"""How exports keep Excel from dropping leading zeros."""
+"""The notation with which exports keep Excel from dropping leading zeros."""
 _SAMPLE_CHARS: Final = 64 * 1024
 _LINES_PER_ROW_MAX: Final = 10
 """Allowance for empty lines and multi-line cells."""

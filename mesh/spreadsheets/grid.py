@@ -33,7 +33,7 @@ class Grid:
 
     rows: list[Row]
     unit: str = "line"
-    """What the row numbers count: lines of text, or rows of a worksheet."""
+    """The unit of the row numbers: lines of text, or rows of a worksheet."""
     spreadsheet_rows: Mapping[int, int] = field(default_factory=dict)
     """The row in which a spreadsheet shows a line, if multi-line cells or `sep=` make the two differ."""
     bare_commas: bool = False

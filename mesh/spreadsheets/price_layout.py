@@ -34,7 +34,7 @@ EXPORT_COLUMNS: Final = (*_VARIATIONS, "active", "archived", "open price")
 
 _PLAIN_VARIATIONS: Final = frozenset({"", "regular", "default", "default title"})
 _INHERITED: Final = ("product", "category", "vat", "vat away", "active", "archived")
-"""What a variation's row takes from its product's first row, unless it states its own."""
+"""The columns that a variation inherits from its product's first row, unless it states its own."""
 _INACTIVE: Final = frozenset({"archived", "draft", "inactive", "disabled"})
 _OPEN_PRICE: Final = frozenset({"variable", "variabel", "open", "open price"})
 _EXPORT_UNUSED_MIN: Final = 4

@@ -28,7 +28,7 @@ _DAMAGE: Final = (
     SyntaxError,
     ValueError,
 )
-"""What the standard library raises for a malformed archive, XML document or number."""
+"""The standard library's errors for a malformed archive, XML document or number."""
 
 
 def is_workbook(data: bytes) -> bool:

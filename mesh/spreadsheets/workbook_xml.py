@@ -30,12 +30,12 @@ _BUILT_IN_FORMATS: Final = {"9": "0%", "10": "0.00%"} | dict.fromkeys("2 4 7 8 3
 _FORMAT_LITERALS: Final = re.compile(r'"[^"]*"|\\.|\[[^\]\[]*\]|[_*].')
 _TWO_DECIMALS: Final = re.compile(r"[0-9#][.,][0-9]{2}(?![0-9#])")
 _SPARSE_FACTOR: Final = 5
-"""How much larger than `WORKBOOK_CELLS_MAX` the rectangles around the filled cells may be."""
+"""The factor by which the rectangles around the filled cells may exceed `WORKBOOK_CELLS_MAX`."""
 
 
 @dataclass(slots=True)
 class Layout:
-    """What the first pass found in one sheet. Rows and columns count from 0."""
+    """The first pass's findings for one sheet. Rows and columns count from 0."""
 
     shown: dict[tuple[int, int], str] = field(default_factory=dict)
     """The text of each (row, column) whose bare value would mislead."""

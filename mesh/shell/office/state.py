@@ -20,7 +20,7 @@ from mesh.views.lists.bar_names import BarNames
 
 @dataclass(frozen=True, slots=True)
 class OfficeState:
-    """What the manager device knows. The snapshot holds no lock, so it may be kept while the operator is asked."""
+    """A snapshot of the manager device's state. It holds no lock, so it may be kept while the operator is asked."""
 
     venue: Path
     views: DeviceViews
