@@ -266,8 +266,7 @@ async def _open_page_servers(
         servers.append(PageServer(live, touches, tablets, info, texts=screens.texts))
         tablets.on_unpaired, tablets.forget = servers[0].disconnect_tablet, staff.forget_tablet
     endpoint = await open_loopback_endpoint(directory, screens.page_port)
-    await info.rank_products()
-    live.payments.restore(await info.paid_orders())
+    live.payments.restore(await info.load_recent_sales())
     program.emit("screen", f"SCREEN {endpoint.address}", address=endpoint.address, port=endpoint.port)
     screens.opened(endpoint.address)
     return [*servers, PageServer(live, touches, endpoint, info, tablets, screens.texts)]

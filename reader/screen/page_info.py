@@ -150,24 +150,21 @@ class PageInfo:
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
         return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id)
 
-    async def rank_products(self) -> None:
-        """Rank the best sellers. Call this once before serving the page, so that buttons never move during a shift."""
+    async def load_recent_sales(self) -> list[bytes]:
+        """Rank the best sellers, and return the order ids of the last sales, oldest first.
 
-        def count(sales: Iterator[tuple[Entry, SaleBody]]) -> tuple[int, ...]:
-            sold = Counter[int]()
-            for _, sale in islice(sales, RANKING_SALES):
+        Call this once before serving the page, so that buttons never move during a shift.
+        """
+
+        def read(sales: Iterator[tuple[Entry, SaleBody]]) -> tuple[tuple[int, ...], list[bytes]]:
+            recent, sold = [sale for _, sale in islice(sales, max(RANKING_SALES, PAID_ORDERS_MAX))], Counter[int]()
+            for sale in recent[:RANKING_SALES]:
                 sold.update({line.product: line.quantity for line in sale.order.lines if line.kind is LineKind.GOODS})
-            return tuple(number for number, quantity in sold.most_common() if number and quantity > 0)
+            best_sellers = tuple(number for number, quantity in sold.most_common() if number and quantity > 0)
+            return best_sellers, [id_in_nonce(sale.nonce) for sale in reversed(recent)]
 
-        self._best_sellers = await self._scan_sales(count)
-
-    async def paid_orders(self) -> list[bytes]:
-        """Return the order ids of this register's last sales, oldest first."""
-
-        def last(sales: Iterator[tuple[Entry, SaleBody]]) -> list[bytes]:
-            return [id_in_nonce(sale.nonce) for _, sale in islice(sales, PAID_ORDERS_MAX)][::-1]
-
-        return await self._scan_sales(last)
+        self._best_sellers, order_ids = await self._scan_sales(read)
+        return order_ids
 
     async def _scan_sales(self, work: Callable[[Iterator[tuple[Entry, SaleBody]]], _Result]) -> _Result:
         """Run `work` in a thread on this register's sales, newest first."""
