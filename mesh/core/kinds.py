@@ -72,6 +72,10 @@ class Kind(IntEnum):
     """Histograms of a reader's tap latency by stage; telemetry lane."""
     HEARTBEAT = 33
     """A running device's sign of life, with its links and the state of its uplink; telemetry lane."""
+    CASE_RULING = 38
+    """A CASE_DECISION that also names the disputed taps; control lane."""
+    TOP_UP_CREDIT = 39
+    """A manager's credit for top-ups whose entries are lost or untrusted; control lane."""
 
 
 class Lane(IntEnum):

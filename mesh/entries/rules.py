@@ -20,6 +20,8 @@ RULES_CORROBORATION: Final = 2
 """Adds the rules of :mod:`mesh.views.wristbands.uncorroborated`."""
 RULES_DECISIONS: Final = 3
 """Adds the rules of :mod:`mesh.views.wristbands.decisions`."""
+RULES_ACCOUNTS: Final = 4
+"""Finds double spends at unposted writes, ties credits to the disputed taps, and adds credits for missing top-ups."""
 RULES_LATEST: Final = 3
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -315,6 +315,10 @@ class WristbandsView:
         taps = self.taps(card)
         return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._is_untrusted(txn)}
 
+    def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
+        """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
+        return frozenset(self._state.replaces.get(card) or ())
+
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
         return {number: log.log_id for number, log in self._logs.items()}
