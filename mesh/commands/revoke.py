@@ -1,12 +1,15 @@
 """`tapmesh venue revoke`, `retire` and `rotate-bundle-key`: take devices out of service.
 
-A revocation has a cutoff (`--cut`): the last entry that stays valid in each of the device's logs.
+A revocation has a cutoff (`--cut`): the moment in the device's history up to which its entries stay valid.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -16,29 +19,35 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import print_registry_update, read_config, sync_registry
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import print_registry_update, sync_registry
+from mesh.commands.revoke_text import preview_lines, timeline_lines
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
-from mesh.core.kinds import SELLING, Operation
-from mesh.entries.transaction import Transaction
+from mesh.core.kinds import SELLING
+from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.shell.devices.key_distribution import KeyRotation
 from mesh.shell.office.revoke import (
-    CutoffPosition,
-    CutoffPreset,
-    CutoffRequest,
+    RevocationPreview,
     RevocationResult,
+    preview_revocation,
+    read_device_record,
     retire,
     revoke,
     rotate_bundle_key,
 )
-from mesh.shell.office.venue import NoDocument, build_bootstrap
+from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest
 
 _LOG_POSITION: Final = re.compile(
     rf"([0-9a-f]{{4,{2 * LOG_ID_BYTES}}}):([0-9]{{1,10}})(?::([0-9a-f]{{4,{2 * ID_BYTES}}}))?"
 )
+
+
+class RevocationDeclined(LocalError):
+    """The operator declined after the preview; nothing was signed."""
 
 
 class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
@@ -54,9 +63,7 @@ class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
             return CutoffPreset(text)
         match = _LOG_POSITION.fullmatch(text)
         if match is None or int(match[2]) > ENTRY_SEQ_MAX:
-            self.fail(
-                f"{value!r} is not a cutoff: use held, none, or LOG:SEQ as 'tapmesh log ls' shows them", param, ctx
-            )
+            self.fail(f"{value!r} is not a cutoff: use held, none, or LOG:SEQ as --list shows it", param, ctx)
         return CutoffPosition(match[1], int(match[2]), match[3] or "")
 
 
@@ -69,32 +76,63 @@ class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
     type=_CutoffType(),
     multiple=True,
     help="Entries that stay valid: 'held' (all that the office has now; the default for a first revocation), 'none', "
-    "or log LOG up to entry SEQ (repeat for several logs).",
+    "or LOG:SEQ (that entry and everything that the device signed before it; repeatable).",
 )
+@click.option("--list", "list_entries", is_flag=True, help="List the device's entries with their LOG:SEQ, and exit.")
+@click.option(
+    "--around",
+    type=click.DateTime(["%Y-%m-%d %H:%M", "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M"]),
+    metavar="'YYYY-MM-DD HH:MM'",
+    help="Like --list, but only the entries near this local time.",
+)
+@click.option("--dry-run", is_flag=True, help="Show the effect without signing anything.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
 @click.option("--out", type=FILE, help="Also write a bootstrap bundle for 'tapmesh device load'.")
-def revoke_command(name: str, venue: Path, cuts: tuple[CutoffPreset | CutoffPosition, ...], out: Path | None) -> None:
+def revoke_command(
+    name: str,
+    venue: Path,
+    cuts: tuple[CutoffPreset | CutoffPosition, ...],
+    around: datetime | None,
+    out: Path | None,
+    *,
+    list_entries: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
     """Revoke a device, or change the cutoff of an earlier revocation.
 
-    NAME is the device's name or fingerprint. Distribute the revocation with 'tapmesh venue publish' or --out; peers
-    then disconnect the device. Its name becomes available for a replacement.
+    NAME is the device's name or fingerprint. Run 'tapmesh venue publish' first, so that the office has the device's
+    entries, and again afterwards (or use --out); peers then disconnect the device. Its name can be reused.
 
-    The device's sales are kept and its bar is paid, but sales after the cutoff debit no wristband. For a stolen device,
-    give a --cut from before the theft. Otherwise the thief's entries stay valid and vouch for forged balances.
+    The device's bar is paid for all sales, but entries after the cutoff change no wristband's account. For a stolen
+    device, find its last entry before the theft with --around, and pass that to --cut. Otherwise the thief's entries
+    stay valid and vouch for forged balances. The effect is shown before anything is signed.
 
     \b
     Examples:
       tapmesh venue revoke "Bar A" --venue ./event --out bar-a-is-out.starter
-      tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118
+      tapmesh venue revoke "Bar A" --venue ./event --around "2027-07-10 22:15"
+      tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118 --dry-run
     """
+    request = _combine_cutoffs(cuts)
     with exit_on_error():
+        if list_entries or around is not None:
+            if cuts or out is not None:
+                raise click.UsageError("--list and --around cannot be combined with --cut or --out; nothing was signed")
+            around_ms = None if around is None else _unix_ms(around)
+            echo_lines(timeline_lines(trio.run(read_device_record, venue, name), around_ms))
+            return
         if out is not None:
             require_absent(out)
-        result = trio.run(partial(revoke, venue, name, _combine_cutoffs(cuts)))
-        money = _amount_formatter(venue)
+        if dry_run:
+            echo_lines(preview_lines(trio.run(preview_revocation, venue, name, request)))
+            echo("Dry run: nothing was signed. To go ahead, repeat the command without --dry-run.")
+            return
+        result = trio.run(partial(revoke, venue, name, request, review=partial(_review, is_confirmed=yes)))
         if out is not None:
             write_new_file(out, encode_bootstrap_bundle(trio.run(build_bootstrap, venue)), private=True)
     print_registry_update(result.recovery)
-    _print_revocation(result, money)
+    _print_revocation(result)
     if out is not None:
         echo(f"Written to {out}: import it on any device with 'tapmesh device load', and it spreads from there.")
     echo(f"Not published yet. Run: tapmesh venue publish --venue {venue}")
@@ -148,49 +186,33 @@ def _combine_cutoffs(cutoffs: Sequence[CutoffPreset | CutoffPosition]) -> Cutoff
     return keywords[0] if keywords else positions or None
 
 
-def _amount_formatter(venue: Path) -> Callable[[int], str]:
-    """Return an amount formatter. Falls back to minor units: a broken configuration must not block a revocation."""
+def _unix_ms(local_time: datetime) -> int:
     try:
-        return read_config(venue).currency.format
-    except NoDocument:
-        return lambda minor: f"{minor} minor units"
+        return int(local_time.timestamp() * 1000)
+    except (ValueError, OverflowError, OSError) as error:
+        raise click.BadParameter(f"{local_time} is out of range", param_hint="--around") from error
 
 
-def _print_revocation(result: RevocationResult, money: Callable[[int], str]) -> None:
-    statement = result.statement
-    if not result.is_new:
-        change = "Nothing was changed" if result.rotated is None else "The bundle key still had to be rotated"
-        echo(f"{describe_device(result.device)} was already revoked, by statement {statement.number}. {change}.")
-        if result.rotated is not None:
-            _print_rotation(result.rotated)
+def _review(preview: RevocationPreview, *, is_confirmed: bool) -> None:
+    """Print the preview and, on a terminal, ask whether to sign."""
+    echo_lines(preview_lines(preview))
+    if is_confirmed or not preview.is_new or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
         return
-    echo(f"Revoked: {describe_device(result.device)}, by statement {statement.number}.")
-    for log_id, position in sorted(statement.cut.items()):
-        echo(f"  counts: log {log_id.hex()} up to entry {position.seq} ({position.id.hex()[:16]})")
-    if not statement.cut:
-        echo("  nothing of it counts. If the office simply has not received its entries yet, sync the manager's")
-        echo(f"  device with the others; then 'tapmesh venue revoke {result.device.name!r} --cut held' accepts them.")
-    if result.left_out:
-        echo(f"  {result.left_out} logs did not fit into the cutoff: none of their entries are valid.")
-    for text, transactions in (("no longer count", result.invalidated), ("count again", result.reinstated)):
-        if transactions:
-            echo(f"  {_summarise_transactions(transactions, money)} {text}, among the transactions known here.")
-    if not (result.invalidated or result.reinstated):
-        echo("  No transaction that this office knows of is affected.")
-    echo("Sales after the cutoff are kept: the bar is paid from suspense, and no wristband is debited.")
+    with suppress(click.Abort):  # Ctrl-C and Ctrl-D decline.
+        if click.confirm("Sign this revocation?"):
+            return
+    raise RevocationDeclined("not confirmed, so this revocation was not signed")
+
+
+def _print_revocation(result: RevocationResult) -> None:
+    device, number = describe_device(result.device), result.statement.number
+    if result.is_new:
+        echo(f"Revoked: {device}, by statement {number}.")
+    else:
+        change = "Nothing was changed" if result.rotated is None else "The bundle key still had to be rotated"
+        echo(f"{device} was already revoked, by statement {number}. {change}.")
     if result.rotated is not None:
         _print_rotation(result.rotated)
-
-
-def _summarise_transactions(transactions: Sequence[Transaction], money: Callable[[int], str]) -> str:
-    sums: dict[int, list[int]] = {}
-    for transaction in transactions:
-        sums.setdefault(transaction.operation, []).append(transaction.amount_minor)
-    parts = [
-        f"{len(amounts)} x {Operation(operation).name.lower().replace('_', '-')} ({money(sum(amounts))})"
-        for operation, amounts in sorted(sums.items())
-    ]
-    return ", ".join(parts)
 
 
 def _print_rotation(rotated: KeyRotation) -> None:

@@ -6,14 +6,15 @@ simulated. Unlike a real office, this one stays connected between commands.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
+from mesh.replication.frontier import Segment
 from mesh.shell.devices.key_distribution import distribute_keys, rotate
-from mesh.shell.office.revoke import stored_cutoff
+from mesh.shell.office.device_history import read_history
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
@@ -21,9 +22,7 @@ from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.coroutines import wait_for
 from mesh.testing.virtual.store import MemoryStore
 from mesh.views.config.automerge_document import BadEdit, ConfigEdit, make_change
-
-if TYPE_CHECKING:
-    from mesh.shell.devices.device import Device as RealDevice
+from mesh.views.cutoff.plan import plan_cutoff
 
 COMMIT_POLL_S: Final = 0.02
 PUBLISH_TIMEOUT_S: Final = 10.0
@@ -55,8 +54,9 @@ class ManagerAdapter:
         head = self._process.logs.heads.get(lane)
         return (head or await self.append(lane, Kind.GENESIS, b"")).log_id
 
-    async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
-        return self._process.store_of(log_id).read_at(log_id, seq)
+    async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
+        store = self._process.store_of(log_id)
+        return [entry for segment in segments for entry in store.read_entries(log_id, segment)]
 
     async def distribute_keys(self) -> None:
         process = self._process
@@ -93,7 +93,7 @@ class SimOffice:
 
         async def command(manager: ManagerAdapter) -> None:
             if serial not in manager.trust.revocations:
-                cutoff, _ = await stored_cutoff(cast("RealDevice", manager), serial)
+                cutoff = dict(plan_cutoff(await read_history(manager, serial), None).cutoff)
                 self._world.truth.revoked[serial] = cutoff
                 await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.authority.revoke(device, cutoff))
             elif manager.views.bundle_keys.current() is not None:

@@ -13,7 +13,8 @@ The result does not depend on the order or repetition of the inputs. In the publ
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from mesh.core.chain import EntryBatch
@@ -91,9 +92,27 @@ class TrustView:
     def revoke(self, statement: RevocationStatement) -> None:
         """Add a verified revocation statement."""
         if self.revocations.add(statement):
-            self.version += 1
-            for log in self._logs.values():
-                log.chains = None
+            self._on_cutoffs_changed()
+
+    @contextmanager
+    def assuming(self, serial: int, cutoff: Mapping[bytes, Position]) -> Iterator[None]:
+        """Answer queries as if a device were revoked at `cutoff`, for a preview. Fold nothing within the block."""
+        actual = self.revocations
+        statements = [statement for other in actual.serials() for statement in actual.holding(other)]
+        self.revocations = Revocations(
+            [*statements, RevocationStatement(serial, actual.number(serial) + 1, cutoff, b"")]
+        )
+        self._on_cutoffs_changed()
+        try:
+            yield
+        finally:
+            self.revocations = actual
+            self._on_cutoffs_changed()
+
+    def _on_cutoffs_changed(self) -> None:
+        self.version += 1
+        for log in self._logs.values():
+            log.chains = None
 
     # -- Queries ---------------------------------------------------------------------------------------------------
 

@@ -132,14 +132,16 @@ async def test_default_cutoff_excludes_a_fork_unless_a_branch_is_named(office):
     assert named.statement.cut == {log.log_id: Position(2, branch.ids[2])}
 
 
-async def test_later_statement_keeps_unnamed_positions(office):
-    second = LogWriter(office.bar, number=1)
+async def test_lowered_cutoff_drops_later_logs_and_raised_cutoff_keeps_earlier_ones(office):
+    first, second = office.bar_log, LogWriter(office.bar, number=1, known=[office.bar_log])
     second.append(Kind.ABORT, b"")
     hold(office.directory / MANAGER_DIRECTORY, second)
     await office.revoke()
-    result = await office.revoke([office.position(1)])
-    seqs = {log_id: position.seq for log_id, position in result.statement.cut.items()}
-    assert seqs == {office.bar_log.log_id: 1, second.log_id: 1}
+    lowered = await office.revoke([office.position(1)])
+    assert lowered.statement.cut == {first.log_id: Position(1, first.ids[1])}
+    raised = await office.revoke([CutoffPosition(second.log_id.hex(), 1)])
+    assert raised.statement.cut == {log.log_id: Position(log.head_seq, log.head_id) for log in (first, second)}
+    assert [tap.amount_minor for tap in raised.reinstated] == [700]
 
 
 async def test_unknown_position_needs_complete_ids(office):
@@ -148,8 +150,12 @@ async def test_unknown_position_needs_complete_ids(office):
         with refused("nothing was signed"):
             await office.revoke([position])
     far = LogWriter(office.bar, number=7)
-    result = await office.revoke([CutoffPosition(far.log_id.hex(), 5, entry_id(b"far away").hex())])
-    assert result.statement.cut == {far.log_id: Position(5, entry_id(b"far away"))}
+    position = CutoffPosition(far.log_id.hex(), 5, entry_id(b"far away").hex())
+    with refused("cannot tell what the device signed before it"):
+        await office.revoke([position])
+    first = await office.revoke()
+    result = await office.revoke([position])
+    assert result.statement.cut == {**first.statement.cut, far.log_id: Position(5, entry_id(b"far away"))}
 
 
 async def test_unknown_device_and_own_manager_cannot_be_revoked(office):

@@ -1,0 +1,125 @@
+"""The stored logs of one device, in the form that cutoffs are planned from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.core.chain import Genesis, KnownHead
+from mesh.core.entry import NO_PREV, Position, decode_entry
+from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import is_acknowledgement_log
+from mesh.entries.end import decode_end
+from mesh.entries.night import decode_close
+from mesh.errors import PeerError
+from mesh.views.device_views import DeviceViews
+
+CLOSING_KINDS: Final = frozenset({Kind.CLOSE, Kind.END})
+CLOCK_TOLERANCE_MS: Final = 60_000
+"""The largest step backwards that counts as an ordinary correction of a device's clock."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class HistoryEntry:
+    seq: int
+    id: bytes
+    prev: bytes
+    time_ms: int
+    kind: int
+    body: bytes
+    """Empty in logs of telemetry and acknowledgements, which are long and affect no cutoff."""
+
+    @property
+    def position(self) -> Position:
+        return Position(self.seq, self.id)
+
+    def closed_heads(self) -> tuple[KnownHead, ...]:
+        """Return the heads of the money logs that a CLOSE or END entry names."""
+        with suppress(PeerError):
+            if self.kind == Kind.CLOSE:
+                return decode_close(self.body).money
+            if self.kind == Kind.END and (head := decode_end(self.body).money) is not None:
+                return (head,)
+        return ()
+
+
+@dataclass(slots=True)
+class LogHistory:
+    """The stored entries of one log, on all branches."""
+
+    log_id: bytes
+    genesis: Genesis
+    untrusted_from: int | None = None
+    """The seq of its first fork or bad signature."""
+    entries: dict[bytes, HistoryEntry] = field(default_factory=dict)
+    """By entry id."""
+    _children: dict[bytes, list[HistoryEntry]] = field(default_factory=dict)
+
+    def add(self, encoded: Iterable[bytes]) -> None:
+        """Add stored entries, in any order."""
+        for stored in map(decode_entry, encoded):
+            body = b"" if self.is_background else stored.body
+            entry = HistoryEntry(stored.seq, stored.id, stored.prev, stored.time_ms, stored.kind, body)
+            if self.entries.setdefault(entry.id, entry) is entry:
+                self._children.setdefault(entry.prev, []).append(entry)
+
+    @property
+    def slot(self) -> tuple[Lane, bool]:
+        """The lane, and whether the log is for acknowledgements. A process appends to one log per slot at a time."""
+        return self.genesis.lane, is_acknowledgement_log(self.genesis)
+
+    @property
+    def is_money(self) -> bool:
+        return self.genesis.lane is Lane.MONEY
+
+    @property
+    def is_background(self) -> bool:
+        return self.genesis.lane is Lane.TELEMETRY or is_acknowledgement_log(self.genesis)
+
+    def listed_head(self, log_id: bytes) -> KnownHead | None:
+        """Return the head that this log's genesis lists for another log."""
+        return next((head for head in self.genesis.known_heads if head.log_id == log_id), None)
+
+    def chain_to(self, entry_id: bytes) -> list[HistoryEntry]:
+        """Return an entry and its ancestors, oldest first; empty unless all of them are stored."""
+        chain = []
+        while (entry := self.entries.get(entry_id)) is not None:
+            chain.append(entry)
+            entry_id = entry.prev
+        return chain[::-1] if chain and chain[-1].seq == 0 else []
+
+    def successors(self, entry_id: bytes) -> Iterator[HistoryEntry]:
+        """Yield the entries after this one, up to the next gap, fork or bad signature."""
+        while len(children := self._children.get(entry_id, [])) == 1 and children[0].seq != self.untrusted_from:
+            yield children[0]
+            entry_id = children[0].id
+
+    def trunk(self) -> list[HistoryEntry]:
+        """Return the entries from the genesis up to the first gap, fork or bad signature."""
+        return list(self.successors(NO_PREV))
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceHistory:
+    """What one replica knows of a device's logs."""
+
+    logs: Mapping[bytes, LogHistory]
+    settled: Mapping[bytes, int] = field(default_factory=dict)
+    """The last seq that the ledger has acknowledged, for the stored logs and those that they refer to."""
+
+    def oldest_first(self) -> list[LogHistory]:
+        """Return the logs so that each follows those that its genesis lists, if the lists are genuine."""
+        return sorted(self.logs.values(), key=lambda log: (len(log.genesis.known_heads), log.genesis.time_ms))
+
+
+def collect_history(views: DeviceViews, logs: Iterable[LogHistory]) -> DeviceHistory:
+    """Add to a device's logs what the ledger has acknowledged of them."""
+    by_id = {log.log_id: log for log in logs}
+    log_ids = by_id.keys() | {head.log_id for log in by_id.values() for head in log.genesis.known_heads}
+    settled = {}
+    for log_id in sorted(log_ids):
+        views.receipts.verify(log_id)
+        settled[log_id] = views.receipts.safe_seq(log_id)
+    return DeviceHistory(by_id, settled)
