@@ -33,6 +33,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import WristbandRecord
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
@@ -241,7 +242,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     else:
         basket = replace(basket, amount_minor=amount)
         request = TapRequest(basket.operation, amount)
-        record = authorise(request, presented, context.terms, context.device, context.name_of)
+        record = authorise(request, _with_torn_debits(state, presented), context.terms, context.device, context.name_of)
     if isinstance(record, WristbandRecord):
         record = _check_storage(state, context) or record
     if isinstance(record, TapRefusal):
@@ -263,6 +264,13 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     return replace(state, phase=phases.IntentPending(draft, presented.view.is_torn, read.began_us)), (
         events.StoreIntent(draft),
     )
+
+
+def _with_torn_debits(state: TapState, presented: PresentedWristband) -> PresentedWristband:
+    """Count the torn debits that this chip could not resolve, because they may be on a copy of it."""
+    torn = (intent for intent in state.torn_intents if intent.card == presented.card)
+    debits = [intent.amount_minor for intent in torn if intent.operation not in CREDITS]
+    return replace(presented, settlement=presented.settlement.with_unfinished(debits)) if debits else presented
 
 
 def _check_storage(state: TapState, context: TapContext) -> TapRefusal | None:

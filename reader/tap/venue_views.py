@@ -20,6 +20,7 @@ from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
+from reader.wristbands.account_usage import fits_history, unsettled_debits
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -104,6 +105,8 @@ class VenueViews:
             0 if terms is None else self._velocity.recent_taps(card, record.seq, now_us, terms.limits.velocity_window_s)
         )
         self._velocity.on_read(card, record.seq, now_us)
+        has_other_history = record.balance > account_minor and not fits_history(self._views.cards, record)
+        unsettled = unsettled_debits(self._views.cards, card, self._views.receipts.covers)
         return SettlementStatus(
             settled=account_minor >= 0 and written_at is not None and self._views.receipts.covers(*written_at),
             response=self._views.checks.answer(card, digest),
@@ -111,6 +114,9 @@ class VenueViews:
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=taps,
             account_minor=account_minor,
+            unsettled_minor=sum(unsettled),
+            unsettled_taps=len(unsettled),
+            has_other_history=has_other_history,
         )
 
     def till_totals(self) -> Mapping[int, TillTotals]:

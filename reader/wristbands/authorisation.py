@@ -19,7 +19,6 @@ from enum import Enum
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.entries.transaction import CREDITS
@@ -393,7 +392,7 @@ def _check_offline_limits(
     if tap.operation is Operation.TOP_UP:
         if _can_check_online(current, settlement):
             return None
-        limit = offline_limits.limit_blocking_top_up(record, tap.amount_minor, terms.limits)
+        limit = offline_limits.limit_blocking_top_up(record, tap.amount_minor, settlement, terms.limits)
     elif tap.operation in CREDITS:
         return None
     elif response is not None and response.verdict is CheckVerdict.ALLOWED:
@@ -402,12 +401,8 @@ def _check_offline_limits(
         text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(response.allowed_minor))
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee)
     else:
-        limit = offline_limits.exceeded_limit(record, terms.limits, settlement.recent_taps)
         is_cash = tap.operation is Operation.PAYOUT
-        if limit is None and offline_limits.exceeds_account(
-            tap.amount_minor, settlement, terms.limits, is_cash=is_cash
-        ):
-            limit = Limit.CEILING
+        limit = offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
     if limit is None:
         return None
     if response is not None and response.verdict is not CheckVerdict.ALLOWED:

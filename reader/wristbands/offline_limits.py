@@ -6,9 +6,11 @@ The offline counters are part of the signed wristband record. These rules apply,
    settled if an acknowledgement covers its tap and the local account is not negative: an acknowledgement proves that
    the service has the tap, not that the tap was funded.
 2. After an approval, only the approved amount limits the tap.
-3. Otherwise a tap that would exceed one of the four limits needs an online check.
-4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This bounds a
-   forged balance, however often it is rewritten.
+3. Otherwise a tap that would exceed one of the four limits needs an online check. The ceiling and the tap limit apply
+   to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
+4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
+   top-up whose entry has not arrived, and bounds a forged balance. A record that does not fit the known history may not
+   overdraw it at all. Money that is reserved for another tap cannot be spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
 """
@@ -16,6 +18,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
@@ -55,6 +58,27 @@ class SettlementStatus:
     """Earlier taps within the velocity window."""
     account_minor: int | None = None
     """The account balance according to the entries stored here; None if it was not looked up."""
+    unsettled_minor: int = 0
+    unsettled_taps: int = 0
+    """The sum and number of the account's known debits that are not settled."""
+    reserved_minor: int = 0
+    """The part of the account that taps in progress may still debit."""
+    has_other_history: bool = False
+    """True if the record shows more than the account, and missing entries cannot explain that."""
+
+    def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
+        """Include this reader's torn debits, which are committed without another check if their copy returns."""
+        return replace(
+            self,
+            unsettled_minor=self.unsettled_minor + sum(debits_minor),
+            unsettled_taps=self.unsettled_taps + len(debits_minor),
+            reserved_minor=self.reserved_minor + sum(debits_minor),
+        )
+
+    @property
+    def available_minor(self) -> int | None:
+        """The part of the known account that is not reserved."""
+        return None if self.account_minor is None else self.account_minor - self.reserved_minor
 
     @property
     def is_offline(self) -> bool:
@@ -88,19 +112,47 @@ def exceeded_limit(record: WristbandRecord, limits: OfflineLimits, recent_taps: 
     return None
 
 
-def exceeds_account(amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool) -> bool:
-    """Return True if the amount needs an online check under rule 4 or 5."""
-    if settlement.account_minor is None:
-        return False
-    overdraft_minor = amount_minor - settlement.account_minor
-    return overdraft_minor > limits.ceiling_minor or (is_cash and overdraft_minor > 0 and not settlement.is_offline)
-
-
-def limit_blocking_top_up(record: WristbandRecord, amount_minor: int, limits: OfflineLimits) -> Limit | None:
-    """Return the limit that would stop any of a top-up from being spent offline, given that older money goes first."""
-    if record.balance - amount_minor >= limits.ceiling_minor - record.offline_spent:
+def _exceeded_account_limit(amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits) -> Limit | None:
+    """Return the first limit that a debit would exceed together with the account's unsettled debits."""
+    if settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
         return Limit.CEILING
-    return exceeded_limit(replace(record, seq=record.seq + 1), limits, recent_taps=0)
+    return Limit.TAPS if settlement.unsettled_taps + 1 > limits.taps_max else None
+
+
+def exceeds_account(
+    amount_minor: int, balance_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
+) -> bool:
+    """Return True if a debit from a record with this balance needs an online check under rule 4 or 5."""
+    available_minor = settlement.available_minor
+    if available_minor is None or amount_minor <= available_minor:
+        return False
+    if settlement.has_other_history or (is_cash and not settlement.is_offline):
+        return True
+    return amount_minor > min(available_minor + limits.ceiling_minor, balance_minor - settlement.reserved_minor)
+
+
+def limit_blocking_debit(
+    record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
+) -> Limit | None:
+    """Apply rules 3 to 5 to a debit that would write `record`."""
+    limit = exceeded_limit(record, limits, settlement.recent_taps)
+    if limit is None:
+        limit = _exceeded_account_limit(amount_minor, settlement, limits)
+    balance_minor = record.balance + amount_minor
+    if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
+        return Limit.CEILING
+    return limit
+
+
+def limit_blocking_top_up(
+    record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits
+) -> Limit | None:
+    """Return the limit that would stop any of a top-up from being spent offline, given that older money goes first."""
+    older_minor = record.balance - amount_minor
+    if older_minor >= limits.ceiling_minor - record.offline_spent:
+        return Limit.CEILING
+    limit = exceeded_limit(replace(record, seq=record.seq + 1), limits, recent_taps=0)
+    return _exceeded_account_limit(older_minor + 1, settlement, limits) if limit is None else limit
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,72 @@
+"""What a reader's stored entries say about a wristband's use of its offline limits.
+
+The counters on a chip are copied with the chip, so each copy would get the limits anew. The entries are not: they show
+the debits of every copy that this reader has served or heard of.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import pairwise
+from typing import NamedTuple
+
+from mesh.entries.transaction import MOVED_AWAY
+from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.views.wristbands.view import WristbandsView
+
+
+class _Write(NamedTuple):
+    record: WristbandRecord
+    debit_minor: int
+
+
+def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[bytes, int], bool]) -> list[int]:
+    """Return the amounts of the unsettled sales and payouts of a wristband, and of all those that it replaced.
+
+    `is_settled` takes a log id and a seq. Voids are not deducted, just as on the chip.
+    """
+    debits = [
+        cards.ref(member, txn)
+        for member in _with_predecessors(cards, card)
+        for txn in cards.account(member).counted
+        if txn.delta_minor < 0 and txn.operation != MOVED_AWAY
+    ]
+    return [debit.amount_minor for debit in debits if not is_settled(debit.log_id, debit.seq)]
+
+
+def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
+    pending, seen = [card], {card}
+    while pending:
+        member = pending.pop()
+        yield member
+        earlier = cards.replaced_by_reissue(member) - seen
+        seen |= earlier
+        pending += earlier
+
+
+def fits_history(cards: WristbandsView, presented: WristbandRecord) -> bool:
+    """Return True if one chip could have held every validly written record, and then the presented one.
+
+    This exposes copies whose double spend cannot be proven yet, because the entries that link them are missing.
+    """
+    counted = {txn for txn in cards.account(presented.card).counted if txn.operation != MOVED_AWAY}
+    writes = [
+        _Write(decode_record(written), max(0, -txn.delta_minor))
+        for txn, written in cards.taps(presented.card)
+        if txn in counted
+    ]
+    writes.sort(key=lambda write: write.record.seq)
+    if not writes or writes[-1].record != presented:
+        writes.append(_Write(presented, 0))
+    return all(_may_follow(earlier.record, later) for earlier, later in pairwise(writes))
+
+
+def _may_follow(earlier: WristbandRecord, write: _Write) -> bool:
+    later = write.record
+    if later.seq <= earlier.seq:
+        return False
+    if later.seq == earlier.seq + 1:
+        return is_parent(later.parent, record_hash(earlier.encode()))
+    if later.allowance_seq != earlier.allowance_seq:
+        return later.allowance_seq >= earlier.seq
+    return later.offline_spent >= earlier.offline_spent + write.debit_minor
