@@ -143,6 +143,11 @@ ROWS: Final = (
         reason="the replicated logs know nothing of who sells or forwards; subcommands are found by entry points",
     ),
     Row(
+        ("mesh.testing.people.truth",),
+        only=(),
+        reason="the ground truth about people must not share a mistake with the product's money rules",
+    ),
+    Row(
         ("reader",),
         never=("gateway",),
         reason="a bar sells without knowing how anything is settled",
@@ -343,6 +348,7 @@ def test_every_package_is_looked_at() -> None:
         ("reader.tap.machine", "import secrets"),
         ("reader.card", "from pathlib import Path"),
         ("reader.wristbands.authorisation", "import random"),
+        ("mesh.testing.people.truth", "from mesh.views.wristbands import account"),
         ("gateway.forward", "import sqlite3"),
         ("gateway.forward", "data = open('state').read()"),
         ("gateway.fiscal_trial.rules", "from gateway import forward"),

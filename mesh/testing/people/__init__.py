@@ -1,0 +1,1 @@
+"""A seeded search that checks the money against what people paid in, were served and took home (docs/SIMULATOR.md)."""

@@ -1,0 +1,218 @@
+"""What happens at a counter: staff enter an order, follow the screens, and hand over goods or cash."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
+
+from mesh.core.kinds import Operation
+from mesh.entries.sale import NONCE_BYTES
+from mesh.limits import CHECK_TIMEOUT_S
+from mesh.testing.people.station import Chip, Station, Tear
+from mesh.testing.people.truth import ChipState, Flow, Guest, Tap, Wristband, euros
+from mesh.testing.people.venue import Venue
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
+from reader.orders.intent import Intent, new_basket
+from reader.tap import events
+from reader.tap.commands import NewOrder, VoidLastSale
+from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
+from reader.tap.phases import Idle, Unfinished
+
+_FLOWS: Final = {
+    Operation.TOP_UP: Flow.PAID_IN,
+    Operation.SALE: Flow.SERVED,
+    Operation.VOID: Flow.RETURNED,
+    Operation.REFUND: Flow.RETURNED,
+    Operation.PAYOUT: Flow.TOOK_HOME,
+    Operation.REISSUE: Flow.MOVED,
+}
+
+
+class Reaction(Enum):
+    """What follows a torn write or a request for an online check."""
+
+    RETRY = auto()
+    CANCEL = auto()
+    RESTART_AND_RETRY = auto()
+    RESTART_AND_CANCEL = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Mishap:
+    tear: Tear | None = None
+    reaction: Reaction = Reaction.RETRY
+
+    @property
+    def cancels(self) -> bool:
+        return self.reaction in {Reaction.CANCEL, Reaction.RESTART_AND_CANCEL}
+
+    @property
+    def restarts(self) -> bool:
+        return self.reaction in {Reaction.RESTART_AND_RETRY, Reaction.RESTART_AND_CANCEL}
+
+
+NO_MISHAP: Final = Mishap()
+
+
+@dataclass(slots=True, eq=False)
+class Person:
+    """A guest, or the thief who has copies of that guest's wristbands and finds the lost ones."""
+
+    name: str
+    guest: Guest
+    is_owner: bool
+    chips: list[Chip] = field(default_factory=list)
+
+
+class Counters:
+    """Runs orders, and records their outcome in the ground truth and in the story."""
+
+    def __init__(self, venue: Venue, seed: int) -> None:
+        self.venue = venue
+        self.story: list[str] = []
+        self.cards: dict[Wristband, bytes] = {}
+        """The id under which the product knows each wristband."""
+        self.taps: dict[bytes, Tap] = {}
+        """By tap id."""
+        self._open_credits: dict[bytes, tuple[Station, Person, Chip]] = {}
+        self._rng = random.Random(seed)
+
+    def new_chip(self, guest: Guest) -> Chip:
+        band = Wristband(f"{guest.name[0]}{len(guest.wristbands) + 1}")
+        chip = Chip(band.name, band, SimWristband(band.name, band.name.encode().ljust(7)))
+        guest.wristbands.append(band)
+        self.cards[band] = wristband_id_of(chip.memory)
+        return chip
+
+    def look(self, station: Station, person: Person, chip: Chip) -> Balance | Red | None:
+        """Present a wristband without an order."""
+        screen = self._present(station, person, chip)
+        if isinstance(screen, Green):  # That completed a torn tap.
+            screen = self._present(station, person, chip)
+        self._clear(station)
+        return screen if isinstance(screen, Balance | Red) else None
+
+    def order(
+        self, station: Station, person: Person, chip: Chip, order: NewOrder | VoidLastSale, mishap: Mishap = NO_MISHAP
+    ) -> Screen:
+        """Enter an order and present a wristband. Return the last screen that the guest saw."""
+        if any(intent.card == self.cards[chip.wristband] for intent in station.checkout.machine.torn_intents):
+            self.look(station, person, chip)
+        nonce, notes = self._rng.randbytes(NONCE_BYTES), []
+        if isinstance(order, NewOrder):
+            basket = new_basket(order.operation, order.amount_minor, nonce, 0, about=order.about, card=order.card)
+            station.enter(events.Arm(basket))
+            name = order.operation.name.lower() + f" {euros(order.amount_minor)}" * bool(order.amount_minor)
+        else:
+            station.enter(events.VoidLast(nonce))
+            name = "void"
+        read = chip.state
+        screen = self._present(station, person, chip, mishap.tear)
+        if _is_notice(screen, TapNotice.CHECK_NEEDED):
+            notes.append("online check")
+            if mishap.tear is not None or not mishap.cancels:
+                self._await_check(station)
+                screen = self._present(station, person, chip, mishap.tear)
+        if _is_notice(screen, TapNotice.HOLD_AGAIN) and mishap.tear is not None:
+            notes.append(f"torn {mishap.tear.name.lower()} the write" + ", restart" * mishap.restarts)
+            screen = self._after_tear(station, person, chip, read, mishap) or screen
+        self._clear(station)
+        self.story.append(f"{person.name} at {station.name}, {chip.name}, {name}: {', '.join([*notes, _say(screen)])}")
+        self.venue.sync()
+        return screen
+
+    def _await_check(self, station: Station) -> None:
+        self.venue.sync()
+        if not station.tick():
+            self.venue.wait(CHECK_TIMEOUT_S + 1)
+            station.tick()
+
+    def _after_tear(
+        self, station: Station, person: Person, chip: Chip, read: ChipState, mishap: Mishap
+    ) -> Screen | None:
+        phase = station.checkout.machine.phase
+        assert isinstance(phase, Unfinished)
+        intent = phase.intent
+        if intent.operation not in {Operation.SALE, Operation.PAYOUT}:
+            # The guest has handed over the cash or the goods, and gets them back only if the tap is aborted.
+            self._add_tap(station, person, chip, intent, read)
+            self._open_credits[intent.tap_id] = station, person, chip
+        if mishap.restarts:
+            station.restart()
+        if not mishap.cancels:
+            return self._present(station, person, chip, read=read)
+        self.venue.knowledge.add(station.name, person.guest)
+        self._observe(station, station.enter(events.Cancel()))
+        return None
+
+    def _present(
+        self, station: Station, person: Person, chip: Chip, tear: Tear | None = None, read: ChipState | None = None
+    ) -> Screen:
+        read = chip.state if read is None else read
+        screens = station.present(chip, tear)
+        if _is_notice(screens[-1], TapNotice.ASK_SERVED):
+            screens += station.enter(events.Served())  # Only a credit is left open, and the guest has paid for that.
+        for screen in screens:
+            if isinstance(screen, Green) and screen.intent.tap_id not in self.taps:
+                self._add_tap(station, person, chip, screen.intent, read)
+        self._observe(station, screens)
+        return screens[-1]
+
+    def _add_tap(self, station: Station, person: Person, chip: Chip, intent: Intent, read: ChipState) -> None:
+        is_blind = self.venue.knowledge.is_blind(station.name, person.guest)
+        states = read, ChipState(read.writes + 1, intent.written)
+        tap = Tap(
+            chip.wristband,
+            station.name,
+            _FLOWS[intent.operation],
+            intent.amount_minor,
+            person.is_owner,
+            is_blind,
+            states,
+        )
+        person.guest.taps.append(tap)
+        self.taps[intent.tap_id] = tap
+        self._open_credits[intent.tap_id] = station, person, chip
+
+    def _observe(self, station: Station, screens: list[Screen]) -> None:
+        """Note the taps that the device has now recorded, and hand back what was paid for those that it aborted."""
+        still_open = {intent.tap_id for intent in station.checkout.machine.torn_intents}
+        approved = {screen.intent.tap_id for screen in screens if isinstance(screen, Green)}
+        for tap_id, (place, person, _) in list(self._open_credits.items()):
+            if place is station and tap_id not in still_open:
+                del self._open_credits[tap_id]
+                moment, tap = self.venue.knowledge.add(station.name, person.guest), self.taps[tap_id]
+                if tap_id in approved or tap.flow is Flow.MOVED:
+                    tap.moment = moment
+                else:
+                    person.guest.taps.remove(self.taps.pop(tap_id))
+
+    def _clear(self, station: Station) -> None:
+        if station.checkout.machine.phase != Idle():
+            self._observe(station, station.enter(events.Cancel()))
+
+    def return_to_torn_taps(self, person: Person) -> None:
+        """Present each wristband again where the guest was asked to."""
+        for station, waiting, chip in list(self._open_credits.values()):
+            if waiting is person and chip in person.chips and station in self.venue.readers:
+                screen = self.look(station, person, chip)
+                self.story.append(f"{person.name} returns to {station.name} with {chip.name}: {_say(screen)}")
+        self.venue.sync()
+
+
+def _is_notice(screen: Screen, notice: TapNotice) -> bool:
+    return isinstance(screen, Amber) and screen.notice is notice
+
+
+def _say(screen: Screen | None) -> str:
+    match screen:
+        case Green():
+            return f"approved {euros(screen.intent.amount_minor)}, balance {euros(screen.balance_minor)}"
+        case Balance():
+            return f"balance {euros(screen.balance_minor)}"
+        case Red():
+            return f"declined ({screen.refusal.reason.value})"
+        case _:
+            return "cancelled"

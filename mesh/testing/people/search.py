@@ -1,0 +1,136 @@
+"""Draw a history from a seed, run it, and shrink it if it violates an assertion."""
+
+from __future__ import annotations
+
+import random
+import tempfile
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from mesh.testing.people.counter import NO_MISHAP, Mishap, Reaction
+from mesh.testing.people.evening import Evening, Step
+from mesh.testing.people.staff import Remedy
+from mesh.testing.people.station import Tear
+from mesh.testing.people.truth import Assertion, Violation
+from mesh.testing.people.venue import Layout, Venue
+from mesh.testing.virtual.signatures import cheap_signatures
+
+EPISODES: Final = (2, 8)
+AMOUNTS: Final = (2_00, 5_00, 10_00, 30_00, 50_00, 50_00)
+THEMES: Final = {
+    "guests": ("top_up", "buy", "buy buy", "pay_out", "ask_for_help", "buy_and_return", "restart", "restart top_up"),
+    "copies": (
+        "copy",
+        "thief_buys",
+        "spree",
+        "copy thief_buys buy ask_for_help",
+        "copy partition buy thief_buys reconnect ask_for_help",
+        "copy buy! buy thief_buys",
+        "copy thief_buys! thief_buys buy",
+        "copy pay_out! pay_out_everywhere",
+    ),
+    "cheats": (
+        "partition copy_between_purchases spree spree pay_out",
+        "pay_out? partition pay_out_everywhere",
+        "copy partition spree pay_out",
+        "pay_out?",
+    ),
+    "finders": (
+        "lose_wristband ask_for_help",
+        "lose_wristband thief_buys ask_for_help",
+        "lose_wristband ask_for_help! ask_for_help buy",
+        "lose_wristband ask_for_help! lose_wristband ask_for_help spree",
+        "partition top_up lose_wristband ask_for_help thief_buys",
+        "partition lose_wristband ask_for_help ask_for_help buy",
+        "thief_pays_out",
+    ),
+    "partitions": ("partition", "partition", "reconnect", "reconnect", "courier", "toggle_uplink"),
+    "devices": (
+        "lose_device revoke",
+        "partition top_up lose_device",
+        "top_up restart top_up steal_device",
+        "steal_device forge buy revoke",
+        "forge",
+        "revoke",
+    ),
+}
+"""Episodes of `Evening` actions. Each seed leaves out some themes, and draws every step's device, amount and mishap."""
+MARKS: Final = {"!": Mishap(Tear.AFTER, Reaction.CANCEL), "?": Mishap(None, Reaction.CANCEL)}
+"""A suffix makes the guest leave before the write is read back, or before the online check is answered."""
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    seed: int
+    layout: Layout
+    steps: tuple[Step, ...]
+    remedy: Remedy | None
+    """What staff try first at the end of the evening. None if the guests claim nothing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    story: list[str]
+    violations: list[Violation]
+
+    @property
+    def broken(self) -> set[Assertion]:
+        return {violation.assertion for violation in self.violations}
+
+    def __str__(self) -> str:
+        return "\n".join([*(f"  {line}" for line in self.story), *map(str, self.violations)])
+
+
+def draw_history(seed: int) -> History:
+    rng = random.Random(f"people {seed}")
+    tills, bars = rng.choice(((1, 1), (2, 0), (2, 0), (2, 1)))
+    layout = Layout(tills, bars, rng.choice((50_00, 100_00, 150_00)), rng.choice((30_00, 150_00, 1000_00)))
+    episodes = [one for name, theme in THEMES.items() if name == "guests" or rng.random() < 0.5 for one in theme]
+    mishaps, guests = rng.choice((0.0, 0.1, 0.4)), rng.choice((1, 1, 2))
+    steps = [Step("top_up", guest, rng.randrange(tills), amount=rng.choice(AMOUNTS[2:])) for guest in range(guests)]
+    for episode in rng.choices(episodes, k=rng.randint(*EPISODES)):
+        guest = rng.randrange(guests)
+        steps += [_draw_step(rng, action, guest, mishaps) for action in episode.split() if rng.random() < 0.9]
+    if rng.random() < 0.4:  # The thief's last chance, before the partitions heal.
+        steps += [*(Step("spree", device=device) for device in range(tills + bars)), Step("pay_out_everywhere")]
+    return History(seed, layout, tuple(steps), rng.choice((Remedy.TILL, Remedy.CREDIT, Remedy.UNBLOCK, None)))
+
+
+def _draw_step(rng: random.Random, action: str, guest: int, mishaps: float) -> Step:
+    mishap = Mishap(rng.choice((*Tear, None)), rng.choice(list(Reaction))) if rng.random() < mishaps else NO_MISHAP
+    if action[-1] in MARKS:
+        action, mishap = action[:-1], MARKS[action[-1]]
+    return Step(action, guest, rng.randrange(12), rng.randrange(12), rng.choice(AMOUNTS), mishap)
+
+
+def run_history(history: History) -> Outcome:
+    """Play a history. An exception carries the story so far as a note."""
+    with (
+        cheap_signatures(),
+        tempfile.TemporaryDirectory() as directory,
+        closing(Venue(history.layout, history.seed, Path(directory))) as venue,
+    ):
+        evening = Evening(venue, history.seed)
+        evening.story.append(f"Seed {history.seed}; {history.layout}")
+        try:
+            for step in history.steps:
+                evening.run(step)
+            return Outcome(evening.story, list(evening.finish(history.remedy)))
+        except Exception as error:
+            error.add_note(str(Outcome(evening.story, [])))
+            raise
+
+
+def shrink(history: History, assertion: Assertion) -> History:
+    """Remove steps and mishaps for as long as the history still violates the assertion."""
+    while True:
+        before = history
+        for index in reversed(range(len(history.steps))):
+            head, step, tail = history.steps[:index], history.steps[index], history.steps[index + 1 :]
+            simpler = [(), (replace(step, mishap=NO_MISHAP),)] if step.mishap != NO_MISHAP else [()]
+            candidates = (replace(history, steps=(*head, *middle, *tail)) for middle in simpler)
+            history = next((one for one in candidates if assertion in run_history(one).broken), history)
+        if history == before:
+            return history

@@ -1,0 +1,183 @@
+"""A device of the people check: a simulated process, and the production checkout driven synchronously."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from mesh.core.chain import EntryBatch, Genesis, validate_batch
+from mesh.core.kinds import SELLING, Lane, Role
+from mesh.device.own_logs import EntryDraft
+from mesh.testing.people.truth import ChipState, Wristband
+from mesh.testing.venue_sim.process import ProcessEnvironment, SimProcess
+from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.storage import SimStorage
+from mesh.testing.virtual.store import BatchPool, MemoryStore
+from reader.card import BLANK_SLOT
+from reader.orders.intent import decode_open_intents
+from reader.orders.saved_order import split_intent_rows
+from reader.register.own_sales import newest_first, restore_sales_state
+from reader.register.sightings import Sightings
+from reader.tap import events
+from reader.tap.checkout import Checkout, ChipResponse
+from reader.tap.ports import JournalTransaction, ReaderIdentity
+from reader.tap.venue_views import VenueViews
+
+if TYPE_CHECKING:
+    from mesh.shell.devices.device import Device
+
+_Result = TypeVar("_Result")
+
+
+class Tear(Enum):
+    """The fraction of a write that reaches the chip before it is pulled away."""
+
+    BEFORE = 0.0
+    DURING = 0.5
+    AFTER = 1.0
+
+
+@dataclass(slots=True, eq=False)
+class Chip:
+    """A physical wristband, or a copy of one."""
+
+    name: str
+    wristband: Wristband
+    memory: SimWristband
+    state: ChipState = ChipState()  # noqa: RUF009  # It is immutable.
+
+    def copy(self, name: str) -> Chip:
+        return Chip(name, self.wristband, self.memory.clone(), self.state)
+
+    def write(self, effect: events.WriteSlot, tear: Tear | None) -> None:
+        if effect.erases:
+            self.memory.write(effect.slot, BLANK_SLOT)
+        self.memory.tear(effect.slot, effect.data, int(len(effect.data) * (tear or Tear.AFTER).value))
+        if self.memory.slots[effect.slot] == effect.data:
+            self.state = ChipState(self.state.writes + 1, effect.data)
+
+
+class Station:
+    """Stands in for `Device` in production commands, for its `LogWriter`, and for the `Holdings` of `cases`."""
+
+    def __init__(self, world: ProcessEnvironment, enrolled: EnrolledDevice, directory: Path, seed: int) -> None:
+        self.enrolled, self.certificate, self.name = enrolled, enrolled.certificate, enrolled.certificate.name
+        self.is_till = Role.TILL in self.certificate.roles
+        self.identity = SimpleNamespace(directory=directory / self.name)
+        self.identity.directory.mkdir()
+        self.zone = 0
+        self.has_peers: Callable[[], bool] = lambda: True
+        self._world, self._rng = world, random.Random(f"{seed} {self.name}")
+        self.storage = SimStorage(world.clock, self._rng, (0.0, 0.0), BatchPool())
+
+    def start(self) -> None:
+        process = self.process = SimProcess(self._world, self.enrolled, self.storage, "main", self._rng)
+        self.node, self.views, self.own_logs = process.node, process.views, process.own_logs
+        self.trust, self.cards, self.devices = self.views.trust, self.views.cards, self.views.devices
+        process.start()
+        if self.certificate.roles & SELLING:
+            self._open_checkout()
+
+    def restart(self) -> None:
+        self.process.end()
+        self.start()
+
+    def _open_checkout(self) -> None:
+        venue = VenueViews(self.views, self.process.name_of, self._now_us, self.has_peers)
+        self.process.on_remote_batch = venue.on_batch_received
+        own, logs = self.storage.own, [self.node.frontier.logs[log_id] for log_id in self.own_logs]
+        intents, order = split_intent_rows(own.intents())
+        sales = restore_sales_state(newest_first(logs, own.read_entries), order)
+        identity = ReaderIdentity(self.certificate, self.enrolled, self.trust)
+        self.checkout = Checkout(venue, identity, self._now_us, decode_open_intents(intents), sales)
+        self.sightings = Sightings(self.as_device())
+        self.process.append_genesis(Lane.MONEY)
+        self.flush()
+        self._run_effects()
+
+    def _now_us(self) -> int:
+        return self._world.clock.now_us
+
+    def flush(self) -> None:
+        """Finish pending commits, which take no virtual time."""
+        self._world.clock.run_until(self._world.clock.now)
+
+    # -- The checkout ----------------------------------------------------------------------------------------------
+
+    def enter(self, event: events.Event) -> list[events.Screen]:
+        """Enter a staff command, and return the screens that follow."""
+        self.checkout.handle(event)
+        return self._run_effects()
+
+    def tick(self) -> list[events.Screen]:
+        self.checkout.tick()
+        return self._run_effects()
+
+    def present(self, chip: Chip, tear: Tear | None = None) -> list[events.Screen]:
+        while self.views.receipts.verify_next():
+            pass
+        read = self.checkout.read(chip.memory.content, chip.memory.serial, b"", self._now_us())
+        self.checkout.handle(read)
+        screens = self._run_effects(chip, tear)
+        self.sightings.add(read.presented)
+        return screens
+
+    def _run_effects(self, chip: Chip | None = None, tear: Tear | None = None) -> list[events.Screen]:
+        screens = []
+        while self.checkout.pending:
+            response: ChipResponse | None = None
+            match action := self.checkout.next_action():
+                case JournalTransaction(entries=()):
+                    self.storage.own.transact(action.write_intents)
+                case JournalTransaction():
+                    self.append_all(action.entries, also=action.write_intents)
+                case events.WriteSlot() if chip is not None:
+                    chip.write(action, tear)
+                    response = events.SlotWritten() if tear is None else events.WristbandLost()
+                case events.ReadBack() if chip is not None:
+                    response = events.SlotRead(chip.memory.slots[action.slot])
+                case events.Show():
+                    screens.append(action.screen)
+                case _:
+                    raise AssertionError(f"unexpected action: {action}")
+            self.checkout.complete_action(response)
+        return screens
+
+    # -- The interfaces of production commands ---------------------------------------------------------------------
+
+    def as_device(self) -> Device:
+        return cast("Device", self)
+
+    def append_all(self, drafts: Sequence[EntryDraft], also: Callable[[MemoryStore], None] | None = None) -> None:
+        self.process.append_all(drafts, also=also)
+        self.flush()
+
+    async def with_pen(self, work: Callable[[Station], _Result]) -> _Result:
+        return work(self)
+
+    async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
+        return self.process.store_of(log_id).read_at(log_id, seq)
+
+    @property
+    def geneses(self) -> dict[bytes, Genesis]:
+        return {log_id: log.genesis for log_id, log in self.node.frontier.logs.items()}
+
+    def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+        for seq in range(first_seq, last_seq + 1):
+            for entry in self.process.store_of(log_id).read_at(log_id, seq):
+                yield validate_batch(log_id, [entry])
+
+
+def complete(command: Coroutine[object, None, _Result]) -> _Result:
+    """Run a production coroutine that awaits only a `Station`, and therefore never suspends."""
+    try:
+        command.send(None)
+    except StopIteration as stop:
+        return cast("_Result", stop.value)
+    raise AssertionError("the command waits for I/O")
