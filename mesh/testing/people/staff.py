@@ -17,11 +17,12 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
-from mesh.shell.office.revoke import CutoffPosition, CutoffPreset, CutoffRequest, _build_cutoff
+from mesh.shell.office.device_history import read_history
 from mesh.testing.people.counter import NO_MISHAP, Counters, Mishap, Person
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Guest, Wristband
 from mesh.testing.people.venue import PER_TAP_CAP, Layout
+from mesh.views.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.views.night.cases import HeldCases
 from mesh.views.wristbands.cases import Branch, DoubleSpendCase, cases_of, find_cases
 from mesh.views.wristbands.number import wristband_number
@@ -149,9 +150,9 @@ class Staff:
         request: CutoffRequest = CutoffPreset.HELD
         if last_good is not None and complete(office.read_entry(last_good.log_id, last_good.seq)):
             request = [CutoffPosition(last_good.log_id.hex(), last_good.seq)]
-        current = office.trust.revocations.holding(serial)
-        cutoff, _ = complete(_build_cutoff(office.as_device(), station.certificate, request, current))
-        if not current or dict(current[0].cut) != cutoff:
+        current = next((dict(statement.cut) for statement in office.trust.revocations.holding(serial)), None)
+        cutoff = plan_cutoff(complete(read_history(office, serial)), request, current).cutoff
+        if cutoff != current:
             number = office.trust.revocations.number(serial) + 1
             cut = "held" if request is CutoffPreset.HELD else "LOG:SEQ"
             self._story.append(f"Office runs 'venue revoke \"{station.name}\" --cut {cut}'")

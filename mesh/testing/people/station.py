@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from mesh.core.chain import EntryBatch, Genesis, validate_batch
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.device.own_logs import EntryDraft
+from mesh.replication.frontier import Segment
 from mesh.testing.people.truth import ChipState, Wristband
 from mesh.testing.venue_sim.process import ProcessEnvironment, SimProcess
 from mesh.testing.venue_sim.wristband import SimWristband
@@ -163,6 +164,9 @@ class Station:
 
     async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
         return self.process.store_of(log_id).read_at(log_id, seq)
+
+    async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
+        return [entry for segment in segments for entry in self.process.store_of(log_id).read_entries(log_id, segment)]
 
     @property
     def geneses(self) -> dict[bytes, Genesis]:
