@@ -10,9 +10,11 @@ from pathlib import Path
 from tests.conftest import unless_system
 from tests.programs import TREE
 
-RELEASES = ("13490da", "68aeeda")
+EARLY_RELEASES = ("13490da", "68aeeda")
+"""These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
+RELEASES = (*EARLY_RELEASES, "73e99c44")
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
-"""Releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
+"""Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
 
 
 def unpack(commit, directory):
@@ -38,6 +40,8 @@ def unpack(commit, directory):
     unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
     shutil.unpack_archive(archive, directory)
     _write_metadata(directory)
+    if "automerge==1.0.0rc1" not in (directory / "pyproject.toml").read_text():
+        return directory
     if HAS_RELEASED_AUTOMERGE:
         (directory / "automerge").symlink_to(Path(sys.prefix, "released", "automerge").resolve(strict=True))
     else:  # Run it with the current automerge, which has moved one name that only an annotation uses.

@@ -9,6 +9,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.request import urlopen
@@ -101,27 +102,44 @@ def save_parcels(event):
                 (event.directory / "parcels" / piece["name"]).write_bytes(parcel.read())
 
 
+def dump_database(server):
+    """Return the SQL statements that recreate a PostgreSQL database."""
+    dump = subprocess.check_output(["pg_dump", "--inserts", "--no-owner", server.address()], text=True)
+    return "".join(line for line in dump.splitlines(keepends=True) if not line.startswith(("--", "\\", "\n")))
+
+
+def save(event, name, reports):
+    """Write `events/NAME.tar.gz` with the event's files, and with what its version prints for `reports`."""
+
+    def without_owner(member):
+        return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+
+    # Copy first: the programs were killed, and a report may checkpoint the write-ahead logs that they left.
+    target = event.directory.with_name("recording")
+    shutil.copytree(event.directory, target, ignore=shutil.ignore_patterns("*.sock", "*-shm", "*lock"))
+    printed = [[command, device, event.report(command, device)] for command, device in reports]
+    (target / "reports.json").write_text(json.dumps(printed, indent=1) + "\n", encoding="utf-8")
+    with tarfile.open(Path(__file__).parent / "events" / f"{name}.tar.gz", "x:gz") as archive:
+        archive.add(target, ".", filter=without_owner)
+
+
 def record(commit, scratch):
     directory = scratch / "event"
     directory.mkdir()
     with postgres(shutil.which) as backend, Event(directory, unpack(commit, scratch / "source")) as event:
         set_up_office(event, scratch)
-        event.open(backend.address())
+        event.open(f"sales+{backend.address()}")
         sell(event)
         event.wait_until_settled()
         start_fiscal_agent(event, scratch)  # Last: gateways publish only a register's first fiscal mark promptly.
         event.wait_for_bar(lambda status: status["fiscal"]["sent_receipt"] == 7)
         wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_tap") == [(4,)])
+        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(7,)])
+        for name, options in (("fiscal-2.zip", ()), ("fiscal-3.zip", ("--decimal-comma",))):
+            event.run("fiscal", "export", directory / name, "--dir", directory / "settlement", *options)
+        (directory / "backend.sql").write_text(dump_database(backend), encoding="utf-8")
         save_parcels(event)
-        dump = subprocess.check_output(["pg_dump", "--inserts", "--no-owner", backend.address()], text=True)
-    statements = (line for line in dump.splitlines(keepends=True) if not line.startswith(("--", "\\", "\n")))
-    (directory / "backend.sql").write_text("".join(statements), encoding="utf-8")
-    # Copy first: the programs were killed, and a report may checkpoint the write-ahead logs that they left.
-    target = scratch / "recording"
-    shutil.copytree(directory, target, ignore=shutil.ignore_patterns("*.sock", "*-shm", "*lock"))
-    reports = [[command, device, event.report(command, device)] for command, device in REPORTS]
-    (target / "reports.json").write_text(json.dumps(reports, indent=1) + "\n", encoding="utf-8")
-    shutil.make_archive(str(Path(__file__).parent / "events" / commit), "gztar", target)
+    save(event, commit, REPORTS)
 
 
 if __name__ == "__main__":

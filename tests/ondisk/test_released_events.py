@@ -9,6 +9,7 @@ from urllib.request import urlopen
 import psycopg
 import pytest
 
+from gateway.fiscal.export import check_export
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from mesh.shell.identity.keys import load_identity
 from tests.ondisk.event import phone_address, unpack_event, wait_until
@@ -16,7 +17,7 @@ from tests.system.deployment import use_database
 from tests.system.postgres import postgres
 
 
-@pytest.fixture(params=["68aeeda"])
+@pytest.fixture(params=["68aeeda", "73e99c44"])
 def event(request, tmp_path):
     with unpack_event(request.param, tmp_path) as unpacked:
         yield unpacked
@@ -36,7 +37,7 @@ def assert_includes(current, recorded, path):
 
 def test_reports_are_those_of_the_released_version(event):
     for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
-        if command == "settlement show" and (event.directory / "vouchers.csv").exists():
+        if command == "settlement show" and "vouchers_minor" not in recorded[0]["sold"][0]:
             # 68aeeda left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
             recorded[0]["sold"][0]["owed_minor"] += 600
             recorded[0]["cash"][0]["box_minor"] += 1480
@@ -45,7 +46,7 @@ def test_reports_are_those_of_the_released_version(event):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", [1])
+@pytest.mark.parametrize(("event", "version"), [("68aeeda", 1)], indirect=["event"])
 def test_postgres_ledger_opens_whole_and_continues(event, database_address, version):
     home = event.directory / "settlement"
     dump = Path(__file__).parent / "postgres_ledgers" / f"{version}.sql.gz"
@@ -72,6 +73,14 @@ def test_fiscal_store_is_upgraded_and_keeps_its_sales(event):
         assert outbox.sales() == [*stored[1], rejected]
 
 
+@pytest.mark.parametrize("event", ["73e99c44"], indirect=True)
+def test_fiscal_exports_pass(event):
+    root = load_identity(event.directory / "settlement").root
+    for archive_format in (2, 3):
+        summary = check_export((event.directory / f"fiscal-{archive_format}.zip").read_bytes(), root)
+        assert (summary.sales, summary.declared, summary.recovered) == (7, 7, 0)
+
+
 def test_parcels_left_on_a_phone_deliver_every_log(event):
     for replica in (event.directory / "gateway").glob("replica.db*"):
         replica.unlink()
@@ -80,10 +89,13 @@ def test_parcels_left_on_a_phone_deliver_every_log(event):
     for parcel in sorted((event.directory / "parcels").iterdir()):
         with urlopen(f"{address}/parcel/{parcel.name}", parcel.read_bytes()) as response:
             assert response.status == 204
-    delivered, original = (
-        {log["log"]: log["heads"] for log in event.report("log ls", device)} for device in ("gateway", "bar")
-    )
-    assert original.items() <= delivered.items()
+    delivered = {log["log"]: log["heads"] for log in event.report("log ls", "gateway")}
+    expected = {log["log"]: log for log in event.report("log ls", "bar")}
+    for parcel in (event.directory / "parcels").iterdir():
+        log_id, _, last_seq, _ = parcel.name.split(".")
+        assert delivered[log_id][0]["seq"] >= int(last_seq)
+    # A bar may write a heartbeat after the phone has left.
+    assert all(delivered[log_id] == log["heads"] or log["lane"] == "TELEMETRY" for log_id, log in expected.items())
 
 
 def test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event):
@@ -114,4 +126,18 @@ def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_progr
         wait_until(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
         wait_until(lambda: not backend.execute("SELECT 1 FROM tapmesh_tap WHERE venue_id IS NULL"))
         venue_id = load_identity(event.directory / "gateway").root.venue_id.hex()
-        assert {(*row, venue_id) for row in recorded} < set(backend.execute("SELECT * FROM tapmesh_tap"))
+        with_venue = {row if row[-1] == venue_id else (*row, venue_id) for row in recorded}
+        assert with_venue < set(backend.execute("SELECT * FROM tapmesh_tap"))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("event", ["73e99c44"], indirect=True)
+def test_backend_keeps_its_itemised_sales_and_receives_new_ones(event, require_program):
+    with postgres(require_program) as backend:
+        backend.execute((event.directory / "backend.sql").read_text(encoding="utf-8"))
+        recorded = set(backend.execute("SELECT s::text FROM tapmesh_sale s WHERE venue_id IS NOT NULL"))
+        assert len(recorded) == 7
+        event.open(f"sales+{backend.address()}")
+        event.tap("order beer", "ntag213")
+        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(8,)])
+        assert recorded < set(backend.execute("SELECT s::text FROM tapmesh_sale s"))

@@ -7,7 +7,7 @@ import pytest
 
 from tests.ondisk.event import wait_until
 from tests.programs import run, run_ok
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system.commands import TAPMESH, VENUE
 from tests.system.deployment import Reader, ledger_report, peer_option, port_of, start_gateway, start_settlement
 
@@ -21,7 +21,7 @@ def is_acknowledged(bar):
 
 @pytest.mark.full
 @pytest.mark.proves("C11")
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, release):
     released, office = unpack(release, tmp_path / release), tmp_path / "office"
     venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE

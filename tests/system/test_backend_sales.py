@@ -13,7 +13,7 @@ from mesh.entries.sale import Tender
 from tests.factory import Wristband
 from tests.ondisk.event import wait_until
 from tests.programs import Program, run_ok
-from tests.released import RELEASES, unpack
+from tests.released import unpack
 from tests.sale_events import VOUCHER, sale_body
 from tests.system.commands import GATEWAY, TAPMESH
 from tests.system.postgres import postgres
@@ -90,7 +90,7 @@ def test_receiver_gets_earlier_sales_once_the_option_is_added_despite_a_kill(reg
 
 @pytest.mark.full
 def test_upgrade_resends_no_tap_and_a_downgrade_loses_no_sale(register, tmp_path):
-    release = unpack(RELEASES[-1], tmp_path / "release")
+    release = unpack("68aeeda", tmp_path / "release")
     with shop(tmp_path, secret_of(register.directory)) as backend:
         backend.open()
         for _ in range(2):

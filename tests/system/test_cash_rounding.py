@@ -11,7 +11,7 @@ import pytest
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.programs import Program, run, run_ok
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system.commands import CARD_TERMINAL, VENUE
 from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle
 from tests.system.test_stall import STALL
@@ -48,7 +48,7 @@ def test_stall_rounds_by_currency_until_it_is_told_otherwise(tmp_path: Path) -> 
             stall.quit()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_released_reader_sells_in_a_venue_that_rounds_cash(tmp_path: Path, stack: ExitStack, release: str) -> None:
     older, office = unpack(release, tmp_path / release), tmp_path / "event"
     older_venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE

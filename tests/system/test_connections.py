@@ -26,7 +26,7 @@ from mesh.shell.net.tls import client_context
 from tests.factory import Venue
 from tests.hostile.scene import RawLink
 from tests.programs import PATIENCE_S, Program
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system.commands import TAPMESH
 from tests.system.deployment import HOST
 from tests.system.processes import Enrolled, own_venue, status, until_linked
@@ -187,7 +187,7 @@ async def test_probe_recognises_other_programs(bars):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, tmp_path, release):
     bar, old = bars
     options = ("--dir", old.directory, "--zone", "north", "--json", "--interface", HOST, "--no-mdns")

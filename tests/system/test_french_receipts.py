@@ -8,7 +8,7 @@ import pytest
 from tests.ondisk.event import wait_until
 from tests.ondisk.test_released_supplements import is_acknowledged
 from tests.programs import run, run_ok
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system.commands import CATALOGUE, TAPMESH, VENUE
 from tests.system.deployment import (
     Reader,
@@ -80,7 +80,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
 
 
 @pytest.mark.proves("C11")
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_prints_and_seller_details_pass_through_released_devices(tmp_path, release):
     released, office = unpack(release, tmp_path / release), tmp_path / "office"
     venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE

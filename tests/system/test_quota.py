@@ -16,7 +16,7 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.ondisk.event import wait_until
 from tests.pieces import FILLER
 from tests.programs import run_ok
-from tests.released import RELEASES, unpack
+from tests.released import unpack
 from tests.system.commands import SETTLEMENT
 from tests.system.deployment import Reader, create_office, enrol, peer_option, port_of, start_gateway, start_settlement
 
@@ -72,7 +72,7 @@ def test_sales_settle_after_a_released_reader_crash_looped(office, tmp_path):
     with ExitStack() as stack:
         service = stack.enter_context(start_settlement(books))
         gateway = stack.enter_context(start_gateway(gate, port_of(service)))
-        bars = [Reader(old, stack, unpack(RELEASES[-1], tmp_path / "release")), Reader(new, stack)]
+        bars = [Reader(old, stack, unpack("68aeeda", tmp_path / "release")), Reader(new, stack)]
         for bar in bars:
             bar.start(peer_option(gateway))
         assert "old is over its quota" in gateway.until("note")["text"]

@@ -7,10 +7,10 @@ import pytest
 from mesh.core.kinds import Kind
 from mesh.shell.storage.read_only import inspect_directory
 from tests.ondisk.event import Event, wait_until
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system.deployment import LISTEN, create_office, enrol
 
-ALL_RELEASES = dict.fromkeys((*RELEASES, "ecbf8007"))
+WITHOUT_BATCHES = (*EARLY_RELEASES, "ecbf8007")
 
 
 class Venue(Event):
@@ -67,7 +67,7 @@ class Venue(Event):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", ALL_RELEASES)
+@pytest.mark.parametrize("release", WITHOUT_BATCHES)
 def test_released_reader_that_joins_late_renews_limits_and_batches_resume_after_its_upgrade(tmp_path, release):
     released = unpack(release, tmp_path / release)
     with Venue(tmp_path) as venue:
@@ -104,7 +104,7 @@ def test_released_reader_that_joins_late_renews_limits_and_batches_resume_after_
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", ALL_RELEASES)
+@pytest.mark.parametrize("release", WITHOUT_BATCHES)
 def test_released_service_renews_limits_and_batches_begin_after_its_upgrade(tmp_path, release):
     with Venue(tmp_path) as venue:
         venue.create()

@@ -8,7 +8,7 @@ import pytest
 
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.programs import Program
-from tests.released import RELEASES, unpack
+from tests.released import EARLY_RELEASES, unpack
 from tests.system import document_replica
 from tests.tiers import first_is_quick
 
@@ -45,7 +45,7 @@ def edit_concurrently(seed, released):
 
 
 @pytest.mark.parametrize("seeds", first_is_quick([range(3), range(3, 40)]), ids=str)
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_concurrent_edits_by_both_versions_merge_to_the_same_document(release, seeds, tmp_path):
     shutil.copy(document_replica.__file__, unpack(release, tmp_path))
     with Program("document_replica:serve", tree=tmp_path) as released:

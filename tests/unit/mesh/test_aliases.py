@@ -9,7 +9,7 @@ from importlib import import_module
 import pytest
 
 from mesh._released_names import MOVED_MODULES, RENAMED
-from tests.released import RELEASES, unpack
+from tests.released import unpack
 
 OFFERED = """
     mesh/errors mesh/limits mesh/core/* mesh/views/* mesh/shell/device mesh/shell/keys mesh/shell/venue
@@ -29,8 +29,8 @@ def public_names(path):
         yield from (name for name in names if not name.startswith("_"))
 
 
-def test_every_name_that_the_last_release_offered_still_resolves(tmp_path):
-    tree = unpack(RELEASES[-1], tmp_path)
+def test_every_name_that_68aeeda_offered_still_resolves(tmp_path):
+    tree = unpack("68aeeda", tmp_path)
     offered = [
         (".".join(path.relative_to(tree).with_suffix("").parts), name)
         for pattern in OFFERED

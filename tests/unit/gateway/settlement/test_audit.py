@@ -10,7 +10,7 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
 from tests.factory import LogWriter, Venue
 from tests.programs import TREE
-from tests.released import RELEASES, unpack
+from tests.released import unpack
 
 POST_WITH_RELEASE = """
 import pathlib, pickle, sys
@@ -53,7 +53,7 @@ def test_released_ledger_with_quarantined_entries_passes_the_audit(tmp_path):
     distinct_reasons = subprocess.check_output(
         [sys.executable, "-c", POST_WITH_RELEASE, tmp_path / DATABASE_FILE],
         input=pickle.dumps((venue.root.der, money.runs() + control.runs())),
-        cwd=unpack(RELEASES[-1], tmp_path / "release"),
+        cwd=unpack("68aeeda", tmp_path / "release"),
     )
     assert int(distinct_reasons) > 40
     assert audit(tmp_path, venue.root).differences == ()

@@ -1,0 +1,91 @@
+"""A night of 73e99c44 with clones, losses and a revocation opens whole. See `make_disputed_event.py`.
+
+Guest       Paid in  Bought             Someone else bought  Then
+reimbursed  50.00    2.00               3.00 with a clone    a till reimbursed it, and reissued the wristband
+unblocked   40.00    5.50, 1.00         4.50 with a clone    a manager unblocked the guest's copy
+open        30.00    8.00               12.00 with a clone
+overdrawn   20.00    15.00              18.00 with a clone
+lost        100.00                      9.50, a finder       the wristband had been reissued already
+torn        20.00    3.00                                    an earlier sale of 6.50 was torn, and aborted
+checked     60.00    35.00, 4.00, 7.00                       the 7.00 is after the cutoff of the revoked Bar C
+"""
+
+import json
+
+import psycopg
+import pytest
+
+from tests.ondisk.event import unpack_event, wait_until
+from tests.ondisk.test_released_events import assert_includes
+from tests.system.deployment import Reader, peer_option, port_of, start_gateway, start_settlement, use_database
+
+BALANCES = [10_000, 5000 - 200, 4000 - 650, 6000 - 3900, 2000 - 300, 3000 - 800 - 1200]
+ACCOUNTS = {
+    "top_up_cash": 32_000,
+    "card_liability": -sum(BALANCES),
+    "venue_sales": -(500 + 1100 + 2000 + 3300 + 950 + 300 + 4600),
+    "loss": (1500 + 1800 - 2000) + 950,
+    "borne_by_venue": 300 + 450,
+    "suspense": 700,
+    "moved": 0,
+}
+
+
+@pytest.fixture
+def event(tmp_path):
+    with unpack_event("73e99c44-disputed", tmp_path) as unpacked:
+        unpacked.numbers = json.loads((tmp_path / "wristbands.json").read_bytes())
+        yield unpacked
+
+
+def move_to_postgres(event, address):
+    """Replace the ledger with the PostgreSQL copy that the release made of it."""
+    with psycopg.connect(address, autocommit=True) as connection:
+        connection.execute((event.directory / "ledger.sql").read_bytes())
+    for file in (event.directory / "settlement").glob("settlement.db*"):
+        file.unlink()
+    use_database(event.directory / "settlement", address)
+
+
+def test_ledger_and_devices_report_what_the_release_did(event):
+    for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
+        assert_includes(event.report(command, device), recorded, command)
+    (ledger,) = event.report("settlement show", "settlement")
+    assert (ledger["accounts"], [row["left_minor"] for row in ledger["left"]]) == (ACCOUNTS, BALANCES)
+    (night,) = event.report("night", "bar-a")
+    assert (night["is_complete"], night["money"]["on_wristbands_minor"]) == (True, sum(BALANCES))
+    event.run("settlement", "verify", "--dir", event.directory / "settlement")
+
+
+def test_archive_verifies(event):
+    root = event.directory / "gateway" / "root.pem"
+    checked = json.loads(event.run("night", "verify", event.directory / "night-1.zip", "--root", root, "--json"))
+    assert (checked["is_complete"], checked["report"]["money"]["on_wristbands_minor"]) == (True, sum(BALANCES))
+
+
+@pytest.mark.full
+def test_second_night_continues(event):
+    service = event.enter_context(start_settlement(event.directory / "settlement"))
+    gateway = event.enter_context(start_gateway(event.directory / "gateway", port_of(service)))
+    bar, till = Reader(event.directory / "bar-a", event), Reader(event.directory / "till", event)
+    for reader in (bar, till):
+        reader.start(peer_option(gateway))
+
+    wristbands = ("lost-replacement", "reimbursed-replacement", "unblocked", "torn")
+    assert [bar.tap("sale 1", one)["balance_minor"] for one in wristbands] == [9900, 4700, 3250, 1600]
+    for wristband in ("lost", "reimbursed", "reimbursed-clone", "unblocked-clone", "open", "overdrawn-clone"):
+        assert bar.tap("sale 1", wristband)["event"] == "red", wristband
+    assert till.tap("payout", "torn")["amount_minor"] == 1600
+
+    changed = {"top_up_cash": -1600, "card_liability": 400 + 1600, "venue_sales": -400}
+    expected = {name: amount + changed.get(name, 0) for name, amount in ACCOUNTS.items()}
+    wait_until(lambda: event.report("settlement show", "settlement")[0]["accounts"] == expected)
+    assert event.report("night --night 1", "gateway")[0]["is_complete"]
+    event.run("settlement", "verify", "--dir", event.directory / "settlement")
+
+
+@pytest.mark.full
+def test_postgres_ledger_opens_whole_and_continues(event, database_address):
+    move_to_postgres(event, database_address)
+    test_ledger_and_devices_report_what_the_release_did(event)
+    test_second_night_continues(event)
