@@ -400,6 +400,11 @@ HEARTBEAT_CONTACTS_MAX: Final = 64
 """Ended links and phone visits in one heartbeat, and remembered for one log. The newest are kept."""
 HEARTBEAT_INTERVAL_S_MAX: Final = 6 * 3600
 
+# --- Delivery confirmations (protocol; docs/spec/updates.md) -------------------------------------------------------
+CONFIRMATION_DEVICES_MAX: Final = 15
+CONFIRMATION_UPDATES_MAX: Final = 256
+"""Update ids for each device in one entry."""
+
 # --- Planning -----------------------------------------------------------------------------------------------------
 PLAN_BYTES_MAX: Final = 64 * 1024
 """A file that describes a venue for `tapmesh plan`."""

@@ -76,6 +76,8 @@ class Kind(IntEnum):
     """A CASE_DECISION that also names the disputed taps; control lane."""
     TOP_UP_CREDIT = 39
     """A manager's credit for top-ups whose entries are lost or untrusted; control lane."""
+    CONFIRMATION = 41
+    """A device's confirmation that bars have certain blocks, revocations or decisions; telemetry lane."""
 
 
 class Lane(IntEnum):

@@ -27,7 +27,7 @@ EARLY_REFILL_INTERVALS: Final = 4
 """After the burst, a device may write one early heartbeat in this many intervals."""
 PHONE_INTERVAL_SHARE: Final = 0.25
 """A phone gets a new heartbeat if the last one is older than this share of the interval."""
-_QUOTA_SHARE_MAX: Final = 0.7
+QUOTA_SHARE_MAX: Final = 0.7
 _DOUBLING_BYTES: Final = MIB
 """The shortest interval doubles with each such amount of the device's telemetry."""
 _DOUBLING_LOGS: Final = 25
@@ -59,7 +59,7 @@ class HeartbeatSchedule:
     @property
     def due_s(self) -> float:
         """The time of the next heartbeat; infinite if the quota allows no more."""
-        return min(self._periodic_s, self._early_s) if self._usage.share < _QUOTA_SHARE_MAX else math.inf
+        return min(self._periodic_s, self._early_s) if self._usage.share < QUOTA_SHARE_MAX else math.inf
 
     def set_changed(self, has_changed: bool, now_s: float) -> None:
         """Request an early heartbeat, or withdraw the request. The first heartbeat is never early."""

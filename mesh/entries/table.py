@@ -15,6 +15,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.catalogue import CATALOGUE
+from mesh.entries.confirmation import CONFIRMATION
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.entries.double_spend import DOUBLE_SPEND
@@ -41,7 +42,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION),
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
-    *(LATENCY, HEARTBEAT),
+    *(LATENCY, HEARTBEAT, CONFIRMATION),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}
 

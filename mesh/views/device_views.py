@@ -6,7 +6,7 @@ needs an attribute there, and a row in `_REPLAYED_FOLDS` or, if its entries are 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
@@ -19,6 +19,8 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.rules import RULES_INITIAL, RULES_WRITERS
 from mesh.entries.staff import decode_staff
+from mesh.entries.tap_body import TapValues
+from mesh.entries.tap_validation import TapValidation
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.lists.staff import StaffView
@@ -28,12 +30,14 @@ from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.rules_version import RulesView
 from mesh.views.membership.trust import TrustView
 from mesh.views.monitoring.closes import ClosesView, Signed
+from mesh.views.monitoring.confirmations import ConfirmationsView
 from mesh.views.monitoring.couriers import PickupsView
 from mesh.views.monitoring.heartbeats import HeartbeatsView
 from mesh.views.monitoring.latency import TapDurationsView
 from mesh.views.monitoring.open_bars import OpenBarsView
 from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
+from mesh.views.monitoring.urgent_updates import UrgentUpdatesView
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.sales.running_totals import RunningTotalsView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
@@ -86,9 +90,11 @@ class DeviceViews:
         self.heartbeats = HeartbeatsView(self.trust, tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
+        self.urgent_updates = UrgentUpdatesView(root, self.cards, tables)
+        self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
         self.cards.rules = self.money_rules
-        self.cards.judged = self.cash.fold
+        self.cards.judged = self._fold_taps
         self.changing: AbstractContextManager[object] = nullcontext()
         """Callers enter this to fold, or to read several views consistently. Threaded callers replace it with a
         lock.
@@ -119,16 +125,25 @@ class DeviceViews:
                 self.vouchers.fold(run)
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
+            self.urgent_updates.fold_aborts(run)
             return self.cards.fold(run)
         self.trust.fold(run)
         self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
             self.priority_entries.fold(run)
+            self.urgent_updates.fold_control(run, genesis)
             self.fold_control(run, genesis)
         else:
             self.heartbeats.fold(run)
             self.tap_durations.fold(run, genesis)
+            self.confirmations.fold(run, genesis)
         return []
+
+    def _fold_taps(
+        self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], results: Sequence[TapValidation]
+    ) -> None:
+        self.cash.fold(log_id, ids, taps, results)
+        self.urgent_updates.fold_taps(results)
 
     def money_rules(self) -> int:
         """Return the event's accounting rules version."""

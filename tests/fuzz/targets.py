@@ -74,6 +74,7 @@ from mesh.core.online_check import (
 )
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision
+from mesh.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
 from mesh.entries.payment_methods import PaymentMethod
@@ -298,6 +299,11 @@ PLAIN: Final = {
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
     "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
+    "confirmation": Target(
+        lambda data: encode_confirmation(decode_confirmation(data)),
+        (encode_confirmation({b"barA": [1, 2**63], b"barB": [7]}),),
+        bytes_max=256,
+    ),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),
     "sale": Target(lambda data: decode_sale(data).encode(), (SALE.encode(),), bytes_max=1024),
     "print": Target(

@@ -26,6 +26,7 @@ NFC_PORT: Final = 17_700
 
 CONVERGENCE_S_MAX: Final = 120.0
 POLL_S: Final = 1.0
+LATE_KINDS: Final = {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT, Kind.CONFIRMATION}
 
 
 @dataclass
@@ -202,9 +203,7 @@ def stored_logs(bar: Bar) -> dict[str, list[str]]:
     stores = inspect_directory(bar.directory)
     logs = {
         log.log_id.hex(): [
-            seen.data.hex()
-            for seen in stores.entries(log)
-            if seen.entry is None or seen.entry.kind not in {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT}
+            seen.data.hex() for seen in stores.entries(log) if seen.entry is None or seen.entry.kind not in LATE_KINDS
         ]
         for log in stores.logs()
     }

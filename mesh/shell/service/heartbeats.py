@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 import trio
@@ -89,17 +88,21 @@ class HeartbeatWriter:
         return UplinkState(down_s, max(uplink.remaining() for uplink in self._device.uplinks))
 
     async def _write(self, heartbeat: Heartbeat) -> None:
-        device = self._device
-        stopped = () if self._previous else device.views.ends.ended(device.trust.counts)
-        was_shut_down = any(reader.device.serial == device.certificate.serial for reader in stopped)
-        await device.precedence.yield_to_tap()
-        if await device.with_pen(partial(_append, heartbeat, was_shut_down=was_shut_down)):
+        if await append_telemetry(self._device, Kind.HEARTBEAT, heartbeat.encode()):
             self._previous = heartbeat
 
 
-def _append(heartbeat: Heartbeat, writer: LogWriter, *, was_shut_down: bool) -> bool:
-    # A reader's directory is open in a program that does not sell. A new log would make its bar count as open.
-    if was_shut_down and writer.head(Lane.CONTROL) is None:
-        return False
-    writer.append(Lane.TELEMETRY, Kind.HEARTBEAT, heartbeat.encode())
-    return True
+async def append_telemetry(device: Device, kind: Kind, body: bytes) -> bool:
+    """Append an entry to the telemetry log. Return False instead if that would make a closed bar count as open."""
+    stopped = device.views.ends.ended(device.trust.counts)
+    was_shut_down = any(reader.device.serial == device.certificate.serial for reader in stopped)
+
+    def append(writer: LogWriter) -> bool:
+        # A reader's directory is open in a program that does not sell.
+        if was_shut_down and writer.head(Lane.CONTROL) is None:
+            return False
+        writer.append(Lane.TELEMETRY, kind, body)
+        return True
+
+    await device.precedence.yield_to_tap()
+    return await device.with_pen(append)

@@ -42,6 +42,7 @@ from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
+from mesh.shell.service.confirmations import run_confirmations
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.heartbeats import HeartbeatWriter
 from mesh.shell.service.metrics import monitor_device
@@ -303,6 +304,7 @@ async def _run(
                 nursery.start_soon(load_service("upstreams"), program, options.upstreams)
             if options.heartbeats:
                 nursery.start_soon(HeartbeatWriter(device).run)
+                nursery.start_soon(run_confirmations, device)
             monitor.has_started = True
             if ready:
                 program.emit_ready()

@@ -1,0 +1,84 @@
+"""The zones and bars that are not known to have an urgent update. Phones and the night report share these rules.
+
+* Only *open* bars count: those that may still sell in the newest night.
+* A zone lacks an update while none of its open bars is known to have it. After that, its network does the rest.
+* A bar whose zone is unknown may be in any configured zone of which no bar is known.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Role
+from mesh.core.zone import plain_zone
+from mesh.entries.wristband_record import key_id
+from mesh.views.device_views import DeviceViews
+from mesh.views.monitoring.urgent_updates import UrgentUpdate
+from mesh.views.night.nights import find_nights
+
+
+@dataclass(frozen=True, slots=True)
+class UndeliveredUpdate:
+    update: UrgentUpdate
+    bars: tuple[DeviceCertificate, ...]
+    """The open bars that are not known to have it, by name."""
+    zones: tuple[str, ...]
+    """The zones in which no open bar is known to have it."""
+
+
+def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int, str]:
+    """Return the zones of bars and gateways by serial, as configured. `observed` overrides their heartbeats."""
+    config, logs = views.venue.document(), sorted(views.heartbeats.logs(), key=lambda log: (log.time_ms, log.log_id))
+    zones = {log.device.serial: log.newest.zone for log in logs} | dict(observed)
+    spelling = {plain_zone(zone): zone for zone in (*zones.values(), *(() if config is None else config.zones))}
+    stationary = (device.serial for device in views.devices.all() if device.roles & {*SELLING, Role.GATEWAY})
+    return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}
+
+
+def find_undelivered(
+    views: DeviceViews, updates: Sequence[UrgentUpdate], zones: Mapping[int, str], holders: Collection[int] = ()
+) -> list[UndeliveredUpdate]:
+    """Return the updates that an open bar may lack, most important type first.
+
+    Args:
+        zones: The result of :func:`locate_devices`.
+        holders: The serials of devices that have all the updates, confirmed or not.
+    """
+    if not updates:
+        return []
+    bars = open_bars(views)
+    asked = {key_id(bar.log_key): bar for bar in bars if bar.serial not in holders}
+    lacking: defaultdict[int, list[DeviceCertificate]] = defaultdict(list)
+    for bar, update_ids in views.confirmations.unconfirmed({update.id for update in updates}, asked).items():
+        for update_id in update_ids:
+            lacking[update_id].append(asked[bar])
+
+    config, members = views.venue.document(), _count_by_zone(bars, zones)
+    unexplored = set(() if config is None else config.zones) - set(zones.values())
+
+    def describe(update: UrgentUpdate) -> UndeliveredUpdate:
+        groups = _count_by_zone(lacking[update.id], zones)
+        names = {zone for zone, count in groups.items() if zone is not None and count == members[zone]}
+        names |= unexplored if None in groups else set()
+        return UndeliveredUpdate(update, tuple(lacking[update.id]), tuple(sorted(names)))
+
+    return [describe(update) for update in sorted(updates, key=UrgentUpdate.rank) if update.id in lacking]
+
+
+def open_bars(views: DeviceViews) -> list[DeviceCertificate]:
+    """Return the readers and tills that are not revoked, written off or closed for the newest night, by name.
+
+    A bar that was merely shut down may start again at any time, so it is open until all bars have stopped.
+    """
+    night = find_nights(views, {device.serial for device in views.devices.all()})[-1]
+    parts = [part for part in night.devices if not part.write_off and part.device.serial not in views.trust.revocations]
+    if all(part.close for part in parts):
+        return []
+    return [part.device for part in parts if not (part.close and part.close.body.is_final)]
+
+
+def _count_by_zone(bars: Iterable[DeviceCertificate], zones: Mapping[int, str]) -> Counter[str | None]:
+    return Counter(zones.get(bar.serial) for bar in bars)
