@@ -70,6 +70,8 @@ class Publication:
 
             nursery.start_soon(until_stopped)
             await publishing.run()
+            # Otherwise the next command, perhaps an urgent revocation, would have to fold the download again.
+            await program.device.checkpoints.wait_until_saved()
             nursery.cancel_scope.cancel()
         self.reached = sorted(device.name for device in publishing.reached.values())
         self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync)

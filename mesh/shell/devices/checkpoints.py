@@ -47,6 +47,8 @@ class Checkpointer:
         self._priority, self._in_thread, self._interval = priority, runtime.in_thread, runtime.checkpoint_entries
         self._due = trio.Event()
         self._failure: StorageError | None = None
+        self._is_saving = False
+        self._attempted = trio.Event()
         self.begun = self.written = 0
 
     def note_progress(self) -> None:
@@ -83,6 +85,13 @@ class Checkpointer:
                     self._failure = error
                 else:
                     self._end()
+            self._attempted.set()
+            self._attempted = trio.Event()
+
+    async def wait_until_saved(self) -> None:
+        """Wait until :meth:`run` has written any checkpoint that is due, or has failed to."""
+        while self._failure is None and (self._is_saving or self._coverage.uncovered >= self._interval):
+            await self._attempted.wait()
 
     async def _wait_for_lull(self) -> None:
         before = -math.inf
@@ -92,6 +101,7 @@ class Checkpointer:
 
     def _begin(self) -> Generator[bool]:
         self.begun += 1
+        self._is_saving = True
         with self._views.changing:
             self._coverage.update(self._frontier)
             return self._file.save(self._views.tables.begin_save())
@@ -114,7 +124,7 @@ class Checkpointer:
         with self._views.changing:
             self._file.publish()
             self._views.tables.end_save(self._file)
-        self._failure = None
+        self._failure, self._is_saving = None, False
         self.written += 1
 
     def alerts(self) -> list[Alert]:

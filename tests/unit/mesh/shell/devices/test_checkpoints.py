@@ -200,6 +200,19 @@ def test_checkpoints_wait_for_a_bulk_sync_to_end(bar):
     bar.run(sync)
 
 
+def test_a_command_that_waits_for_its_checkpoint_leaves_nothing_to_fold(bar):
+    async def sync(device):
+        log = LogWriter(BARS[0])
+        for band in bar.bands:
+            band.sell(log, 1)
+        deliver(device, log, *runs_of(log, 0))
+        await device.checkpoints.wait_until_saved()
+
+    bar.run(sync)
+    bar.run()
+    assert bar.folded == 0
+
+
 @pytest.mark.parametrize("is_terminal", [False, True])
 def test_a_long_rebuild_shows_its_progress(capsys, monkeypatch, is_terminal):
     monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
