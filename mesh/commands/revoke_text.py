@@ -53,8 +53,10 @@ def timeline_lines(record: DeviceRecord, around_ms: int | None) -> Iterator[str]
     yield from (_row_line(row, money) for row in rows[max(0, split - _ROWS_AROUND) : split])
     yield f"  ---- {_time(around_ms)} ----"
     yield from (_row_line(row, money) for row in rows[split : split + _ROWS_AROUND])
-    plausible = [row for row in rows[:split] if not (row.is_backdated or row.is_forked or row.is_unlinked)]
-    yield f"To keep what it signed before that time: --cut {plausible[-1].position if plausible else 'none'}"
+    if any(row.is_backdated or row.is_forked or row.is_unlinked for row in rows[:split]):
+        yield "The order of the earlier entries is in doubt. See the notes in --list, and choose the last one to keep."
+    else:
+        yield f"To keep what it signed before that time: --cut {rows[split - 1].position if split else 'none'}"
     yield "A thief can set the clock. Check with the staff that the last entry to keep is theirs."
 
 
@@ -106,7 +108,7 @@ def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
         yield f"Logs with valid entries: {len(cutoff)}."
     if not rows or rows[-1].entry.id in valid:
         yield "Entries that this office has not received yet will be invalid. To accept them later, sync with"
-        yield "'tapmesh venue publish' and repeat this command with --cut held."
+        yield "'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them, including a thief's."
 
 
 def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
@@ -142,7 +144,7 @@ def _warnings(plan: CutoffPlan) -> Iterator[str]:
             f"valid only where all of it up to the cutoff has arrived. {sync} with the same --cut."
         )
     if plan.lacking:
-        yield f"the device's logs refer to {plan.lacking} entries that this office lacks. {sync} with --cut held."
+        yield f"this office lacks at least {plan.lacking} entries, which will be invalid. {sync} with --cut held."
     if plan.forked:
         yield f"{plan.forked} logs are valid only up to a fork or a bad signature. To keep more, use --cut LOG:SEQ."
     if plan.unordered:

@@ -76,7 +76,7 @@ class CutoffPlan:
     unstored: int = 0
     """The number of entries within the cutoff that are not stored, so that their effect is unknown."""
     lacking: int = 0
-    """The number of entries that the device's logs refer to, but that are neither stored nor covered."""
+    """The number of entries that are known to exist, but are neither stored nor covered."""
     unordered: tuple[KnownHead, ...] = ()
     """Excluded money entries that are dated before the cutoff. Each is the last such entry of its log."""
     by_clock: int = 0
@@ -104,7 +104,7 @@ def _plan_stored(history: DeviceHistory, current: Cutoff) -> CutoffPlan:
     logs = history.logs
     cutoff = {log_id: trunk[-1].position for log_id, log in logs.items() if (trunk := log.trunk())}
     forked = {log_id for log_id, log in logs.items() if log.untrusted_from is not None}
-    claimed: dict[bytes, int] = {}
+    claimed = {one: history.settled.get(one, 0) for one, log in logs.items() if log.is_money and one not in forked}
     for head, is_money, is_disputed in _named_heads(history):
         if head.seq <= _seq(cutoff, head.log_id) or head.log_id in forked:
             continue

@@ -21,6 +21,7 @@ from tests.unit.mesh.shell.devices.test_prover import hold
 
 DAY_MS = 24 * 3_600_000
 THEFT_MS = NOON_MS + DAY_MS + 600_000
+THEFT_TIME = datetime.fromtimestamp(THEFT_MS / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
 
 
 class Theft:
@@ -78,13 +79,23 @@ def theft(tmp_path):
 @pytest.mark.proves("M7")
 def test_cutoff_found_by_time_keeps_the_earlier_night_and_drops_the_thief(theft):
     first_night = theft.query(lambda device: find_nights(device.views)[0].part_of(theft.till.certificate.serial))
-    listing = theft.run("--around", datetime.fromtimestamp(THEFT_MS / 1000).astimezone().strftime("%Y-%m-%d %H:%M"))
+    listing = theft.run("--around", THEFT_TIME)
     assert f"before that time: --cut {theft.before_theft} " in listing
     assert f"issue 2000 minor units, wristband {wristband_number(theft.other.card)} ----" in listing
     output = theft.run("--cut", theft.before_theft)
     assert output.index("1 x issue (50000 minor units) no longer count") < output.index("Revoked:")
     assert theft.balances() == [10000, 2000, 0]
     assert theft.query(lambda device: find_nights(device.views)[0].part_of(first_night.device.serial)) == first_night
+
+
+def test_backdated_log_without_earlier_heads_is_not_suggested(theft):
+    forged = LogWriter(theft.till, number=3, time_ms=THEFT_MS - 120_000)
+    theft.thief.top_up(forged, 900)
+    theft.hold(forged)
+    listing = theft.run("--around", THEFT_TIME)
+    assert "is in doubt" in listing and "--cut" not in listing
+    theft.run("--cut", theft.before_theft)
+    assert theft.balances() == [10000, 2000, 0]
 
 
 def test_dry_run_and_list_sign_nothing(theft):

@@ -215,6 +215,12 @@ def test_partly_stored_log_needs_an_acknowledgement_or_a_choice():
         assert plan_cutoff(replace(history, settled={first.log_id: 3}), request).cutoff == complete
 
 
+def test_default_cutoff_reports_settled_entries_that_the_office_lacks():
+    money = log()
+    plan = plan_cutoff(replace(stored(money), settled={money.log_id: 8}), None)
+    assert (plan.cutoff, plan.lacking) == (cutoff((money, 3)), 5)
+
+
 def test_false_head_cannot_move_the_default_cutoff_off_the_stored_entries():
     first = log()
     invented = first.fork(2)
