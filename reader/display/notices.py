@@ -54,6 +54,12 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("Please hold your wristband to the reader once more."),
         sound=Sound.HOLD_AGAIN,
     ),
+    TapNotice.COUNTS_AS_PAID: NoticeStyle(
+        _("{order} may be on the wristband, so it counts as paid. Present it again, without an order."),
+        _("CHECK THE WRISTBAND"),
+        _("Please present your wristband again."),
+        sound=Sound.HOLD_AGAIN,
+    ),
     TapNotice.NOTHING_TO_CANCEL: NoticeStyle(_("There is no order to cancel."), _("NO ORDER"), light=Light.PLAIN),
     TapNotice.NOTHING_TO_ANSWER: NoticeStyle(_("No question is open."), _("NO QUESTION"), light=Light.PLAIN),
     TapNotice.HOLD_AGAIN: NoticeStyle(

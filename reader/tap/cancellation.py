@@ -13,19 +13,7 @@ from reader.tap import events
 from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale
 from reader.tap.phases import Armed, Idle
-from reader.tap.state import TapContext, TapState, Transition, idle_phase, notify, order_notice
-
-
-def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> Transition:
-    """Stop waiting for the wristband of a torn credit, and serve other guests meanwhile.
-
-    Aborting it could leave unpaid money on the wristband, so the intent stays open until the wristband returns.
-    """
-    release: tuple[events.Effect, ...] = ()
-    if intent.is_paid_by_card:  # The intent has the payment too, so the order need not block the register.
-        state, release = replace(state, partial=None), (events.SaveOrder(None),)
-    notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
-    return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
+from reader.tap.state import TapContext, TapState, Transition, notify, order_notice
 
 
 def can_cancel(order: CheckoutOrder | None, *, is_armed: bool) -> bool:

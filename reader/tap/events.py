@@ -178,6 +178,7 @@ class TapNotice(Enum):
     WAITED_TOO_LONG = "waited_too_long"
     CANCELLED = "cancelled"
     NOT_WITHOUT_WRISTBAND = "not_without_wristband"
+    COUNTS_AS_PAID = "counts_as_paid"
     NOTHING_TO_CANCEL = "nothing_to_cancel"
     NOTHING_TO_ANSWER = "nothing_to_answer"
     HOLD_AGAIN = "hold_again"

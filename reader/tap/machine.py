@@ -15,8 +15,8 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
 5. A COMMIT whose green light was never shown displays "PAID: serve" when its wristband returns, and is not debited
    again. An identical order entered meanwhile is treated as that order and disarmed.
 6. If the wristband cannot resolve a torn tap, staff are asked whether goods or cash were handed over. If they cannot
-   tell, the intent stays open: nothing is committed by guess. A torn credit is cancelled only once the wristband
-   proves that it was not written.
+   tell, the intent stays open: no debit is committed by guess. A torn credit counts as paid, which is the only
+   exception to rule 2 (:mod:`reader.tap.torn_credits`).
 7. A decline moves no money, and no other wristband pays that order unless staff re-arm it. If only an online check
    is outstanding, the order stays armed.
 8. The last sale can be voided only on the wristband that paid it.
@@ -45,7 +45,7 @@ from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
 from reader.payments.top_ups import tap_supplement, with_charge_status
-from reader.tap import events, payment_flow, phases, spent_vouchers
+from reader.tap import events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -158,12 +158,13 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
         case Writing(intent=intent, slot=slot, began_us=began), events.SlotWritten():
             return replace(state, phase=phases.ReadingBack(intent, began)), (events.ReadBack(slot),)
         case phases.ReadingBack(intent=intent, began_us=began), events.SlotRead(data=data) if data == intent.written:
-            return _commit(state, intent, began, None, context)
+            is_committed = intent in state.committed_intents
+            return _show_paid(state, intent, None) if is_committed else _commit(state, intent, began, None, context)
         case (
             (Writing(intent=intent) | phases.ReadingBack(intent=intent)),
             (events.WristbandLost() | events.SlotRead()),
         ):
-            return notify(replace(state, phase=Unfinished(intent)), TapNotice.HOLD_AGAIN, intent)
+            return _on_torn(state, intent, context)
         case phases.Committing(), events.CommitDurable():
             return _on_committed(state, state.phase, context)
         case phases.Acknowledging(intent=intent, armed=armed), events.GreenShown():
@@ -173,6 +174,12 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
             return _on_aborted(state, state.phase, context)
         case _:
             raise UnexpectedTapEvent(f"{type(event).__name__} cannot happen in phase {type(state.phase).__name__}")
+
+
+def _on_torn(state: TapState, intent: Intent, context: TapContext) -> Transition:
+    if intent in state.committed_intents:
+        return torn_credits.await_confirmation(state, intent, context)
+    return notify(replace(state, phase=Unfinished(intent)), TapNotice.HOLD_AGAIN, intent)
 
 
 def _on_wristband_read(state: TapState, read: WristbandRead, context: TapContext) -> Transition:
@@ -197,7 +204,7 @@ def _resolve_earlier_tap(state: TapState, armed: Basket | None, read: WristbandR
     """Resolve an open intent of this wristband (rules 3, 5, 6). Return None if there is none that it can resolve."""
     for opened in state.open_intents:
         intent = opened.intent
-        if intent.card != read.presented.card:
+        if intent.card != read.presented.card or torn_credits.has_moved_on(opened, read.presented):
             continue
         still_armed = None if armed and armed.is_same_order(intent) else armed
         match opened.committed, resolve(intent, read.presented.view):
@@ -205,8 +212,9 @@ def _resolve_earlier_tap(state: TapState, armed: Basket | None, read: WristbandR
                 resolved = payment_flow.resolve_torn_partial_tap(state, intent, armed, read)
                 return resolved or commit(state, intent, read.began_us, still_armed)
             case True, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
-                green = Green(intent, record_of(intent.written).balance, 0.0, already_paid=True)
-                return replace(state, phase=phases.Acknowledging(intent, still_armed)), (Show(green),)
+                return _show_paid(state, intent, still_armed)
+            case True, TornTapVerdict.NOT_WRITTEN if armed is None and torn_credits.is_committed_on_cancel(intent):
+                return _write_again(state, intent, read)
             case False, TornTapVerdict.MOVED_ON if _needs_confirmation(intent):
                 asking = ConfirmingServed(intent, armed, read.began_us)
                 return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
@@ -223,6 +231,11 @@ def _resolve_earlier_tap(state: TapState, armed: Basket | None, read: WristbandR
             case _:
                 continue
     return None
+
+
+def _show_paid(state: TapState, intent: Intent, armed: Basket | None) -> Transition:
+    green = Green(intent, record_of(intent.written).balance, 0.0, already_paid=True)
+    return replace(state, phase=phases.Acknowledging(intent, armed)), (Show(green),)
 
 
 def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapContext) -> Transition:
@@ -351,11 +364,15 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
 
 def _retry_write(state: TapState, intent: Intent, read: WristbandRead, context: TapContext) -> Transition:
     """Write the identical record again, unless the wristband has been blocked or cloned since."""
-    view = read.presented.view
-    assert isinstance(view, BlankWristband | ValidWristband)
     refusal = check_wristband(read.presented, context.terms, context.name_of) if context.terms else None
     if refusal is not None:
         return abort(state, Aborting(intent, AbortReason.DECLINED, refusal=refusal))
+    return _write_again(state, intent, read)
+
+
+def _write_again(state: TapState, intent: Intent, read: WristbandRead) -> Transition:
+    view = read.presented.view
+    assert isinstance(view, BlankWristband | ValidWristband)
     write = WriteSlot(view.idle, intent.written, erases=view.is_torn)
     return replace(state, phase=Writing(intent, view.idle, read.began_us)), (write,)
 
@@ -371,6 +388,8 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened
         for opened in state.open_intents
     )
+    if phase.is_unconfirmed:
+        return torn_credits.await_confirmation(replace(state, open_intents=open_intents), intent, context)
     return replace(state, phase=phases.Acknowledging(intent, armed), open_intents=open_intents), (Show(green),)
 
 

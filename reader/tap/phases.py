@@ -66,6 +66,8 @@ class Committing:
     intent: Intent
     began_us: int
     armed: Basket | None
+    is_unconfirmed: bool = False
+    """True for a torn credit that counts as paid although its record was not read back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +146,7 @@ def _stays(phase: type[Phase], *event_types: type[Event]) -> Mapping[type[Event]
 
 TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
     Idle: {
-        Arm: frozenset({Idle, Armed}),
+        Arm: frozenset({Idle, Armed, Unfinished}),
         Cancel: frozenset({Idle, Armed}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle}),
@@ -152,11 +154,11 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         InvalidCommand: frozenset({Idle}),
         events.OrderTimedOut: frozenset({Idle}),
         Pay: frozenset({Idle, Armed, AwaitingTerminal}),
-        WristbandRead: frozenset({Idle, Committing, Acknowledging, Aborting, ConfirmingServed}),
+        WristbandRead: frozenset({Idle, Writing, Committing, Acknowledging, Aborting, ConfirmingServed}),
         **_stays(Idle, *_CARD_RESULTS),
     },
     Armed: {
-        Arm: frozenset({Idle, Armed}),
+        Arm: frozenset({Idle, Armed, Unfinished}),
         Cancel: frozenset({Idle, Armed}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle, Armed}),
@@ -168,9 +170,12 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         **_stays(Armed, *_CARD_RESULTS),
     },
     IntentPending: {events.IntentDurable: frozenset({Writing})},
-    Writing: {events.SlotWritten: frozenset({ReadingBack}), events.WristbandLost: frozenset({Unfinished})},
-    ReadingBack: {events.SlotRead: frozenset({Committing, Unfinished}), events.WristbandLost: frozenset({Unfinished})},
-    Committing: {events.CommitDurable: frozenset({Acknowledging, Armed})},
+    Writing: {events.SlotWritten: frozenset({ReadingBack}), events.WristbandLost: frozenset({Unfinished, Idle})},
+    ReadingBack: {
+        events.SlotRead: frozenset({Committing, Unfinished, Acknowledging, Idle}),
+        events.WristbandLost: frozenset({Unfinished, Idle}),
+    },
+    Committing: {events.CommitDurable: frozenset({Acknowledging, Armed, Idle})},
     Acknowledging: {events.GreenShown: frozenset({Idle, Armed})},
     Aborting: {events.AbortDurable: frozenset({Idle, Armed, IntentPending})},
     ConfirmingServed: {
@@ -185,7 +190,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
     },
     Unfinished: {
         Arm: frozenset({Idle, Armed, Unfinished}),
-        Cancel: frozenset({Aborting, Idle}),
+        Cancel: frozenset({Aborting, Committing, Idle}),
         VoidLast: frozenset({Unfinished}),
         Served: frozenset({Unfinished}),
         NotServed: frozenset({Unfinished}),

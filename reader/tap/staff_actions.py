@@ -9,7 +9,7 @@ from mesh.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order_id import order_id_of
 from reader.payments.refunds import plan_refund
-from reader.tap import cancellation, events, payment_flow, phases, spent_vouchers
+from reader.tap import cancellation, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, PreviousOrder, Show, TapNotice
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import (
@@ -99,6 +99,8 @@ def _arm(state: TapState, basket: Basket, amends: bytes, context: TapContext) ->
         return state, ()  # The guest was quicker, and would pay for the first items twice.
     if isinstance(state.phase, ConfirmingServed):
         return notify(state, TapNotice.ASK_SERVED, state.phase.intent)
+    if refusal := torn_credits.refuse_second_payment(state, basket, _previous_order(state)):
+        return refusal
     if basket.order is not None and basket.order.is_settled:
         return payment_flow.complete_sale(state, basket.order)  # Nothing is due, as for a gift or a cup exchange.
     previous = events.NO_PREVIOUS_ORDER if amends else _previous_order(state)
@@ -122,19 +124,14 @@ def _cancel(state: TapState, context: TapContext) -> Transition:
             return notify(replace(state, phase=Idle()), TapNotice.CANCELLED, basket)
         case Armed():
             return _end_order(state, TapNotice.CANCELLED)
-        case Unfinished(intent=intent) if intent.operation in CREDITS and not _is_rest_of_refund(intent):
-            return cancellation.cancel_torn_credit(state, intent, context)
+        case Unfinished(intent=intent) if intent.operation in CREDITS:
+            return torn_credits.cancel_torn_credit(state, intent, context)
         case Unfinished(intent=intent):
             return abort(state, Aborting(intent, AbortReason.CANCELLED))
         case ConfirmingServed(intent=intent, armed=armed):
             return abort(state, Aborting(intent, AbortReason.NOT_SERVED, armed))
         case _:
             return state, (Show(Amber(TapNotice.NOTHING_TO_CANCEL)),)
-
-
-def _is_rest_of_refund(intent: Intent) -> bool:
-    """Return True for the uncovered rest of a started refund. Its tap is aborted, so that another method can pay it."""
-    return intent.operation is Operation.REFUND and intent.order is not None and bool(intent.order.payments)
 
 
 def _void_last(state: TapState, void: events.VoidLast, context: TapContext) -> Transition:
@@ -157,6 +154,8 @@ def _void_last(state: TapState, void: events.VoidLast, context: TapContext) -> T
     if refund.is_settled:
         return payment_flow.complete_sale(state, refund)
     basket = next_basket(refund).with_cash_increment(context.cash_increment)
+    if refusal := torn_credits.refuse_second_payment(state, basket, _previous_order(state)):
+        return refusal
     after = replace(state, phase=Armed(basket, context.now_us))
     effects: list[events.Effect] = []
     tap_ids = {part.reference for part in sale.payments}

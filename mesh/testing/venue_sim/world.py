@@ -274,7 +274,7 @@ class World:
                 self.truth.declined[refusal.reason.value] += 1
             case Amber(notice=notice):
                 self.truth.notices[notice.value] += 1
-                if notice is TapNotice.PAID_BEFORE_RESTART:
+                if notice in {TapNotice.PAID_BEFORE_RESTART, TapNotice.COUNTS_AS_PAID}:
                     self._record_recovered_payment(device, screen)
             case _:
                 pass

@@ -156,12 +156,36 @@ def test_staff_choose_the_method_for_the_rest_that_no_payment_covers(world, bar)
     bar.hold(chip)
     refund_lines(bar, BEER)
     assert "EUR 2.00 still to give back. Hold a wristband to the reader, or type 'cash'" in told(bar.hold(chip))
-    bar.hold(chip, torn_after=10)
-    assert notices(bar.cancel()) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
     assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST] and not bar.stored
     [screen] = settled(bar.happens(Pay(CASH)))
     assert shown(screen).staff == "Give back EUR 2.00 in cash. EUR 3.00 by wristband given back."
     assert tenders(bar)[1] == [(WRISTBAND, -300), (CASH, -200)]
+
+
+@scenario
+def test_torn_rest_of_a_refund_is_not_paid_in_cash_too(world, bar):
+    for trouble in ({"torn_after": 10}, {"away_after_write": True}):
+        chip = world.chip(2000)
+        ring(bar, BEER, CUP_BACK)
+        bar.hold(chip)
+        bar.happens(events.Arm(next_basket(plan_refund(bar.machine.last_sale, chip.card * 2, [BEER]))))
+        bar.hold(chip)
+        bar.hold(chip, **trouble)
+        assert notices(bar.cancel()) == [TapNotice.COUNTS_AS_PAID]
+        assert not settled(bar.happens(Pay(CASH))) and tenders(bar)[-1] == [(WRISTBAND, -300), (WRISTBAND, -200)]
+        assert greens(bar.hold(chip))[0].balance_minor == balance(bar, chip) == 2200 and not bar.stored
+
+
+@scenario
+def test_sale_is_not_refunded_again_while_a_refund_of_it_is_torn(world, bar):
+    chip = world.chip(2000)
+    ring(bar, BEER, FRIES)
+    bar.hold(chip)
+    refund_lines(bar, BEER)
+    bar.hold(chip, away_after_write=True)
+    bar.cancel()
+    assert notices(bar.void_last()) == notices(refund_lines(bar, BEER, FRIES)) == [TapNotice.NOT_WITHOUT_WRISTBAND]
+    assert greens(bar.hold(chip))[0].balance_minor == balance(bar, chip) == 1700
 
 
 @scenario

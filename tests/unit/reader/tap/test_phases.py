@@ -11,6 +11,7 @@ from tests.unit.reader.tap import (
     test_payment_flow,
     test_payment_flow_recovery,
     test_staff_actions,
+    test_torn_credits,
 )
 from tests.unit.reader.wristbands import test_lifecycle
 from tests.unit.tap_scenarios import SCENARIOS
@@ -26,6 +27,7 @@ MODULES = (
     test_refunds,
     test_top_ups,
     test_voucher,
+    test_torn_credits,
 )
 """Each adds its scenarios when it is imported."""
 

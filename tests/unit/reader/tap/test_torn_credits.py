@@ -1,0 +1,87 @@
+"""A torn reissue counts as paid, whether or not it reached the new wristband."""
+
+from __future__ import annotations
+
+from mesh.core.kinds import Operation
+from mesh.views.wristbands.number import wristband_number
+from reader.card import read_card
+from reader.display.lines import format_line
+from reader.tap.events import TapNotice
+from reader.tap.phases import Idle
+from reader.wristbands.authorisation import DeclineReason
+from tests.counter import EUR, greens, notices, reds
+from tests.unit.tap_scenarios import balance, declined, scenario
+
+
+def reissue(world, bar, chip, amount_minor):
+    record = read_card((chip.slots[0], chip.slots[1]), world.keys_by_id).record
+    bar.ring(Operation.REISSUE, amount_minor, record.encode())
+
+
+@scenario
+def test_cancelled_reissue_has_moved_the_balance(world, bar):
+    lost, first, second = world.chip(2000), world.chip(0), world.chip(0)
+    reissue(world, bar, lost, 2000)
+    bar.hold(first, away_after_write=True)
+    [notice] = bar.cancel()
+    assert f"reissue {wristband_number(first.card)}" in format_line(notice, EUR)
+    assert (balance(bar, lost), balance(bar, first)) == (0, 2000)
+    other = world.counter("bar B")
+    other.sale(500)
+    assert greens(other.hold(first))
+    reissue(world, bar, first, 1500)
+    assert greens(bar.hold(second))[0].balance_minor == 1500
+    assert reds(bar.hold(first))[0].refusal.reason is declined(other, first, 100) is DeclineReason.REPLACED
+    assert world.conflicts() == 0
+
+
+@scenario
+def test_wristband_that_missed_a_cancelled_reissue_gets_it_once_on_its_return(world, bar):
+    lost, new = world.chip(2000), world.chip(300)
+    reissue(world, bar, lost, 2000)
+    bar.hold(new, torn_after=10)
+    assert notices(bar.cancel()) == [TapNotice.COUNTS_AS_PAID]
+    bar.restart()
+    assert notices(bar.hold(new, torn_after=10)) == [TapNotice.COUNTS_AS_PAID]
+    unwritten = list(new.slots)
+    for trouble in ("away_after_write", "misread"):
+        assert notices(bar.hold(new, **{trouble: True})) == [TapNotice.COUNTS_AS_PAID]
+        new.slots[:] = unwritten
+    assert greens(bar.hold(new))[0].balance_minor == balance(bar, new) == 2300
+    assert len(bar.taps) == 1 and not bar.stored and isinstance(bar.machine.phase, Idle)
+    bar.sale(2300)
+    assert greens(bar.hold(new))
+
+
+@scenario
+def test_no_order_starts_before_a_torn_reissue_is_settled(world, bar):
+    lost, first, second = world.chip(2000), world.chip(0), world.chip(0)
+    reissue(world, bar, lost, 2000)
+    bar.hold(first, away_after_write=True)
+    bar.restart()
+    reissue(world, bar, lost, 2000)
+    assert notices(bar.screens[-1:]) == [TapNotice.HOLD_AGAIN]
+    assert notices(bar.hold(second)) == [TapNotice.ANOTHER_WRISTBAND] and balance(bar, second) == 0
+
+
+@scenario
+def test_reissue_that_an_older_version_left_open_is_not_repeated(world, bar):
+    lost, first, guest = world.chip(2000), world.chip(0), world.chip(2000)
+    reissue(world, bar, lost, 2000)
+    bar.hold(first, away_after_write=True)
+    left_open = dict(bar.stored)
+    for is_armed in (False, True):
+        bar.stored.clear()
+        bar.restart()
+        bar.sale(100)
+        bar.hold(guest, torn_after=10)
+        torn_sale = dict(bar.stored)
+        bar.stored.clear()
+        bar.stored.update({**left_open, **torn_sale})
+        bar.restart()
+        bar.cancel()
+        if is_armed:
+            bar.sale(100)
+        reissue(world, bar, lost, 2000)
+        assert notices(bar.screens[-1:]) == [TapNotice.HOLD_AGAIN]
+    assert notices(bar.cancel()) == [TapNotice.COUNTS_AS_PAID] and balance(bar, first) == 2000
