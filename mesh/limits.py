@@ -180,7 +180,7 @@ CHECK_ANSWER_BYTES_MAX: Final = 8 * 1024
 CHECK_TIMEOUT_S: Final = 10.0
 """Time for which an online check is shown as pending. A healthy mesh needs one or two seconds."""
 CHECKS_ASKED_MAX: Final = 1024
-"""Online check requests that a reader remembers."""
+"""Unused, and kept as a public name: a reader remembers only its latest online check."""
 CHECKS_PER_LOG_MAX: Final = 4096
 """Online check requests per log that the service answers. Further ones are quarantined."""
 

@@ -125,7 +125,7 @@ class Reader(Counter):
         venue = VenueViews(views, bytes.hex, lambda: self.now_us, lambda: self.is_online)
         venue.terms, venue.keys_by_id = lambda: self.world.terms, self.world.keys_by_id
         identity = ReaderIdentity(self.signer.certificate, self.signer, views.trust)
-        sales = SalesState(last_sale=last_sale, partial=self.half)
+        sales = SalesState(last_sale=last_sale, partial=self.half, approvals=views.approvals.own_outstanding())
         self._counter = Checkout(venue, identity, lambda: self.now_us, list(self.stored.values()), sales)
         return self._all()
 

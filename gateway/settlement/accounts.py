@@ -91,7 +91,7 @@ class WristbandAccounts:
             transactions = self._transactions(wristband)
             postings = self._compute_postings(wristband, transactions)
             self._write(wristband, transactions, postings)
-            if wristband in checked:
+            if wristband in checked or postings.account.conflicts:
                 self._checks.update_decisions(
                     wristband,
                     transactions,

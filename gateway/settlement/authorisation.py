@@ -9,7 +9,9 @@
 | the tap that wrote the record is invalid | NOT_COUNTED |
 | the account is below the record's balance, and the history has gaps | undecided: a top-up may be missing |
 | the account is negative | OVERDRAWN |
-| otherwise | ALLOWED, up to the account's balance and the per-tap cap |
+| otherwise | ALLOWED, up to the account's unreserved balance and the per-tap cap |
+
+A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
 
 Missing information never causes a refusal. The decision depends only on the ledger's contents, so it is repeatable.
 """
@@ -20,6 +22,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from mesh.core.approval import Approval, parse_approval
 from mesh.core.online_check import CheckVerdict
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX
@@ -35,7 +38,7 @@ class CheckDecision:
 
 
 class CheckRow(NamedTuple):
-    """An online check of one wristband record, with the current decision. `card` is the wristband id."""
+    """An online check of one wristband record or approval, with the current decision. `card` is the wristband id."""
 
     card: bytes
     record_hash: bytes
@@ -53,6 +56,21 @@ class CheckRow(NamedTuple):
         """The decision, or None while undecided."""
         return None if self.verdict is None else CheckDecision(CheckVerdict(self.verdict), self.allowed_minor)
 
+    @property
+    def approval(self) -> Approval | None:
+        return parse_approval(self.card, self.record_hash)
+
+    @property
+    def granted(self) -> Approval | None:
+        """The approval, if it is granted and not released."""
+        approval = self.approval
+        return approval if approval is not None and approval.is_granted(self.verdict, self.allowed_minor) else None
+
+    @property
+    def is_final(self) -> bool:
+        """True for an approval that is granted, and so may have been used, or can no longer be used."""
+        return self.approval is not None and (self.granted is not None or self.verdict == CheckVerdict.SPENT)
+
 
 def find_writer(record_hash: bytes, transactions: Sequence[Transaction]) -> Transaction | None:
     """Return the transaction that wrote a record, whether valid or not."""
@@ -68,11 +86,12 @@ def decide_check(
     has_gaps: bool,
     is_reissued_twice: bool = False,
     tap_minor_max: int = AMOUNT_MINOR_MAX,
+    reserved_minor: int = 0,
 ) -> CheckDecision | None:
     """Apply the table in the module docstring. Return None if the check is undecided.
 
     `tap_minor_max` enforces the caps on older tills that do not know them, so that a balance forged by a stolen till
-    cannot be paid out at once.
+    cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals.
     """
     presented = record_hash[:HASH_PREFIX_BYTES]
     if blocking_conflicts(account) or is_reissued_twice or presented in rejected_records(account):
@@ -86,7 +105,12 @@ def decide_check(
         return None
     if account.balance_minor < 0:
         return CheckDecision(CheckVerdict.OVERDRAWN)
-    return CheckDecision(CheckVerdict.ALLOWED, min(account.balance_minor, tap_minor_max))
+    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, tap_minor_max)))
+
+
+def decide_reissue(account: WristbandAccount, reserved_minor: int) -> CheckDecision:
+    """Decide how much of an account a till may move to a new wristband."""
+    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, AMOUNT_MINOR_MAX)))
 
 
 def tap_minor_max(config: VenueConfig | None) -> int:

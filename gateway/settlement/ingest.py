@@ -72,6 +72,8 @@ class LedgerIngest:
         for row in rows.held(ClaimRow):
             self.claims[row.card].append(ReimbursementClaim(*row[1:]))
         self._load_decisions()
+        self._releases = list(checks.stored_releases())
+        """Releases of approvals that the next upload applies, each with the number of its log."""
 
     def _load_decisions(self) -> None:
         """Read the decisions from the managers' logs, and have the next upload recompute their wristbands.
@@ -234,13 +236,24 @@ class LedgerIngest:
         if contents.revocations or contents.manager_entries:
             # The caps may have changed, and online check decisions depend on them.
             self.dirty.update(self._checks.wristbands())
+        self._apply_checks(log, contents)
+        for seq, entry_id, reason in contents.quarantined:
+            self.quarantine(log, seq, entry_id, reason)
+
+    def _apply_checks(self, log: LedgerLog, contents: LogContents) -> None:
         for seq, entry_id, request in contents.checks:
             if self._checks.add_request(request, log.number):
                 self.dirty.add(request.card)
             else:
                 contents.quarantined.append((seq, entry_id, TOO_MANY_CHECKS))
-        for seq, entry_id, reason in contents.quarantined:
-            self.quarantine(log, seq, entry_id, reason)
+        self._releases += ((approval, log.number) for approval in contents.releases)
+        while self._releases:
+            approval, number = self._releases.pop()
+            if self._checks.release(approval, number):
+                self.dirty.add(approval.card)
+        for response, body in contents.check_responses:
+            if self._checks.adopt(response, body, log.number):
+                self.dirty.add(response.card)
 
     def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if not claim.decision:

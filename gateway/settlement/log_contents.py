@@ -8,12 +8,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from gateway.settlement.logs import MANAGER_KINDS, LedgerLog
+from mesh.core.approval import Approval
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch
 from mesh.core.fork import ForkProof
 from mesh.core.kinds import Kind, Lane
-from mesh.core.online_check import CheckRequest
+from mesh.core.online_check import CheckRequest, CheckResponse, decode_check_response
 from mesh.core.revocation import RevocationStatement
+from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.table import DEFINITIONS
@@ -21,6 +23,7 @@ from mesh.entries.tap_body import AbortBody, decode_taps
 from mesh.entries.tap_validation import TapRejection, ValidTap, read_tap, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.entries.wristband_record import record_hash
+from mesh.errors import PeerError
 from mesh.views.lists.stock import StockMovement, stock_movements
 from mesh.views.wristbands.reimbursements import ReimbursementClaim, decision_claim
 
@@ -47,6 +50,9 @@ class LogContents:
     """(seq, id, kind, body)."""
     stock_withdrawals: list[StockMovement] = field(default_factory=list)
     checks: list[tuple[int, bytes, CheckRequest]] = field(default_factory=list)
+    releases: list[Approval] = field(default_factory=list)
+    check_responses: list[tuple[CheckResponse, bytes]] = field(default_factory=list)
+    """Unverified, each with its encoding."""
 
 
 def classify_batch(log: LedgerLog, batch: EntryBatch, root: VenueRoot) -> LogContents:
@@ -70,6 +76,12 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
                 decision = CASE_DECISION.read_valid(body, log.genesis, root)
                 claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], log.number, seq)
                 contents.claims.append((decision.card, claim))
+        elif kind == Kind.APPROVAL_RELEASE:
+            with suppress(InvalidEntry):
+                contents.releases.append(APPROVAL_RELEASE.read_valid(body, log.genesis, root))
+        elif kind == Kind.CHECK_ANSWER:
+            with suppress(PeerError):
+                contents.check_responses.append((decode_check_response(body), body))
         elif kind in _LEDGER_KINDS:
             try:
                 parsed = DEFINITIONS[kind].read_valid(body, log.genesis, root)

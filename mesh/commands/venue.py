@@ -9,6 +9,7 @@ from typing import Any
 import click
 import trio
 
+from mesh.commands.approvals import approvals_command, release_command
 from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_list, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
@@ -78,6 +79,8 @@ venue.add_command(rotate_command)
 venue.add_command(publish)
 venue.add_command(moved)
 venue.add_command(vouchers)
+venue.add_command(approvals_command)
+venue.add_command(release_command)
 
 
 @venue.command()

@@ -72,6 +72,8 @@ class Kind(IntEnum):
     """Histograms of a reader's tap latency by stage; telemetry lane."""
     HEARTBEAT = 33
     """A running device's sign of life, with its links and the state of its uplink; telemetry lane."""
+    APPROVAL_RELEASE = 34
+    """The statement of a manager, or of the device that asked, that an approval will not be used; control lane."""
     CASE_RULING = 38
     """A CASE_DECISION that also names the disputed taps; control lane."""
     TOP_UP_CREDIT = 39

@@ -7,7 +7,7 @@
     CHECK_ANSWER body  = payload || Ed25519 signature over "tapmesh/check/1" || payload      (64 bytes, RFC 8032)
 
 Requests and responses are entries in control logs, which replicate first. A response is bound to one wristband
-(`card`) and the hash of its current record, so the next write to the wristband invalidates it.
+(`card`) and to the request's `record_hash`, in which a reader also names the tap (:mod:`mesh.core.approval`).
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ CHECK_VERSION: Final = 1
 CARD_BYTES: Final = 8
 RECORD_HASH_BYTES: Final = 32
 ENTRIES_MAX: Final = 2**53
+WHOLE_WRISTBAND: Final = bytes(RECORD_HASH_BYTES)
+"""The `record_hash` of an unrequested response, which says whether the ledger has blocked a wristband."""
 
 
 class BadCheck(PeerError):
@@ -70,7 +72,7 @@ class CheckResponse:
     record_hash: bytes
     verdict: CheckVerdict
     allowed_minor: int
-    """The wristband's ledger balance in minor units if the verdict is ALLOWED, otherwise 0."""
+    """The wristband's unreserved ledger balance in minor units if the verdict is ALLOWED, otherwise 0."""
     entries: int
     """The ledger's size at the decision. Among responses about one record, the highest value wins."""
     certificate: bytes

@@ -13,6 +13,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
+from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.confirmation import CONFIRMATION
@@ -41,6 +42,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION),
+    APPROVAL_RELEASE,
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION),
 )

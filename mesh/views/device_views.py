@@ -41,6 +41,7 @@ from mesh.views.monitoring.urgent_updates import UrgentUpdatesView
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.sales.running_totals import RunningTotalsView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
+from mesh.views.settlement.approvals import ApprovalsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
 from mesh.views.tables import Tables
@@ -76,6 +77,7 @@ class DeviceViews:
         """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
         self.checks = OnlineChecksView(root, self.trust, tables)
+        self.approvals = ApprovalsView(self.checks, self.cards, self.devices, own_logs, tables)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
         self.closes = ClosesView(root, self.trust, tables)
@@ -195,6 +197,11 @@ def _fold_end(views: DeviceViews, entry: _ControlEntry) -> None:
     _fold_night(Kind.END, views, entry)
 
 
+def _fold_check_response(views: DeviceViews, entry: _ControlEntry) -> None:
+    views.checks.fold(entry.body)
+    views.approvals.fold_response(entry.body)
+
+
 _Folds: TypeAlias = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
 
 _REPLAYED_FOLDS: Final[_Folds] = {
@@ -211,7 +218,9 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.DEVICE: _fold_device,
 }
 _TABLE_FOLDS: Final[_Folds] = {
-    Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
+    Kind.CHECK_REQUEST: lambda views, entry: views.approvals.fold_request(entry.log_id, entry.body),
+    Kind.CHECK_ANSWER: _fold_check_response,
+    Kind.APPROVAL_RELEASE: lambda views, entry: views.approvals.fold_release(entry.author, entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     Kind.CASE_DECISION: lambda views, entry: views.cards.fold_decision(*entry.with_roles),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.core.approval import Approval
 from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation
@@ -231,6 +232,8 @@ class SalesState:
     last_sale: CheckoutOrder | None = None
     """The last sale, unless it was refunded."""
     partial: SavedOrder | None = None
+    approvals: tuple[Approval, ...] = ()
+    """Those that this device requested, and neither used nor released."""
 
 
 NO_SALES: Final = SalesState()

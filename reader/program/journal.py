@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 
 from mesh.core.kinds import Kind
 from mesh.shell.devices.device import Device
@@ -53,4 +54,5 @@ async def open_journal(device: Device) -> DeviceJournal:
         sales_state = await device.read_store(
             logs[0].log_id, lambda store: restore_sales_state(newest_first(logs, store.read_entries), partial_order)
         )
+    sales_state = replace(sales_state, approvals=device.views.approvals.own_outstanding())
     return DeviceJournal(device, decode_open_intents(bodies), sales_state)

@@ -21,17 +21,20 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
+from mesh.core.approval import Approval
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
-from mesh.entries.wristband_record import key_id
+from mesh.entries.wristband_record import decode_record, key_id
 from reader.card import seal
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
 from reader.payments.split import partial_after_abort, partial_after_commit
 from reader.tap import events
+from reader.tap.approvals import OutstandingApprovals
 from reader.tap.events import TapNotice
 from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
@@ -107,6 +110,10 @@ def drop_intent_transaction(tap_id: bytes) -> JournalTransaction:
     return JournalTransaction((), ((tap_id, None),), None)
 
 
+def _release_draft(approval: Approval) -> EntryDraft:
+    return EntryDraft(Lane.CONTROL, Kind.APPROVAL_RELEASE, approval.encode_release())
+
+
 CheckoutAction: TypeAlias = (
     JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
 )
@@ -131,6 +138,8 @@ class Checkout:
         self._receipt = sales.receipt
         self.machine, effects = start(open_intents, sales.last_sale, sales.partial, self.context())
         self.pending = deque(effects)
+        self._approvals = OutstandingApprovals(sales.approvals)
+        self._release_abandoned_approvals()
         self.on_step: Callable[[TapState, events.Event], None] = lambda before, event: None
         """Observer that is called after each transition, with the previous state and the event."""
         self._current_action: CheckoutAction | None = None
@@ -144,7 +153,11 @@ class Checkout:
         before = self.machine
         self.machine, effects = handle(before, event, self.context())
         self.pending += effects
+        self._release_abandoned_approvals()
         self.on_step(before, event)
+
+    def _release_abandoned_approvals(self) -> None:
+        self.pending += map(events.ReleaseApproval, self._approvals.take_abandoned(self.machine))
 
     def context(self) -> TapContext:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
@@ -153,7 +166,11 @@ class Checkout:
 
     def read(self, slots: tuple[bytes, bytes], uid: bytes, serial: bytes, began_us: int) -> events.WristbandRead:
         """Build the event for a wristband's slots; see :func:`reader.tap.venue_views.inspect_wristband`."""
-        return events.WristbandRead(inspect_wristband(self._venue, slots, uid, serial, self.machine.tap_id), began_us)
+        presented, phase = inspect_wristband(self._venue, slots, uid, serial, self.machine.tap_id), self.machine.phase
+        if isinstance(phase, Armed) and phase.basket.operation is Operation.REISSUE:
+            old = decode_record(phase.basket.about)
+            presented = replace(presented, replaced=self._venue.settlement_status(old.card, old))
+        return events.WristbandRead(presented, began_us)
 
     def tick(self) -> None:
         """Poll the online check and the order timeout. Call this periodically while nothing is pending."""
@@ -202,6 +219,7 @@ class Checkout:
                 return intent_transaction(self._sign_intent(draft))
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
+                self._approvals.on_committed(intent.tap_id)
                 after = intent.order_after
                 self._receipt += after is not None and after.is_settled
                 return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial)
@@ -222,11 +240,19 @@ class Checkout:
                 return events.Show(replace(settled, receipt=self._receipt))
             case events.DropIntent(tap_id=tap_id):
                 return drop_intent_transaction(tap_id)
-            case events.RequestOnlineCheck(request=request, tap_id=tap_id):
-                self._venue.on_check_requested(request, tap_id)
-                return JournalTransaction((EntryDraft(Lane.CONTROL, Kind.CHECK_REQUEST, request.encode()),), (), None)
+            case events.RequestOnlineCheck() | events.ReleaseApproval():
+                return JournalTransaction(self._check_drafts(effect), (), None)
             case _:
                 return effect
+
+    def _check_drafts(self, effect: events.RequestOnlineCheck | events.ReleaseApproval) -> tuple[EntryDraft, ...]:
+        approval = effect.approval
+        if isinstance(effect, events.ReleaseApproval):
+            return (_release_draft(approval),)
+        request = CheckRequest(approval.card, approval.subject, effect.limit)
+        self._venue.on_check_requested(request, effect.tap_id)
+        releases = map(_release_draft, self._approvals.add(approval))
+        return EntryDraft(Lane.CONTROL, Kind.CHECK_REQUEST, request.encode()), *releases
 
     def _sign_intent(self, draft: IntentDraft) -> OpenIntent:
         terms = self._venue.terms()

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, TypeAlias
 
+from mesh.core.approval import Approval
 from mesh.core.cash_rounding import round_cash
 from mesh.core.kinds import Operation
-from mesh.core.online_check import CheckRequest
+from mesh.core.offline_limits import Limit
 from mesh.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.order import CheckoutOrder
@@ -343,8 +344,16 @@ class DropIntent:
 class RequestOnlineCheck:
     """Ask the settlement service about a wristband, on behalf of the order with this tap id."""
 
-    request: CheckRequest
+    approval: Approval
+    limit: Limit
     tap_id: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseApproval:
+    """Append an APPROVAL_RELEASE entry, because the approval's order has ended without a tap."""
+
+    approval: Approval
 
 
 @dataclass(frozen=True, slots=True)
@@ -394,6 +403,7 @@ class Show:
     screen: Screen
 
 
-_TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent | RequestOnlineCheck
+_TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
+_CheckEffect: TypeAlias = RequestOnlineCheck | ReleaseApproval
 _OrderEffect: TypeAlias = RecordSale | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
-Effect: TypeAlias = _TapEffect | _OrderEffect | Show
+Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | Show

@@ -23,7 +23,8 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
 9. One order is armed at a time. Another order, `void`, an invalid command or :data:`ORDER_TIMEOUT_S` ends it, with a
    notice that names it, so that no guest pays for another. Once a write has begun, only `cancel` or the wristband
    itself ends the order.
-10. An order that waits for an online check is bound to the wristband that was presented.
+10. An order that waits for an online check is bound to the wristband that was presented. The approval is for that
+    order alone (:mod:`reader.tap.approvals`).
 11. Other payment methods and split payments follow :mod:`reader.tap.payment_flow`.
 """
 
@@ -33,7 +34,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import WristbandRecord
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
@@ -45,7 +45,7 @@ from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
 from reader.payments.top_ups import tap_supplement, with_charge_status
-from reader.tap import events, payment_flow, phases, spent_vouchers, torn_credits
+from reader.tap import approvals, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -254,8 +254,10 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         record = amount
     else:
         basket = replace(basket, amount_minor=amount)
-        request = TapRequest(basket.operation, amount)
-        record = authorise(request, _with_torn_debits(state, presented), context.terms, context.device, context.name_of)
+        request = TapRequest(basket.operation, amount, basket.about)
+        record = authorise(
+            request, approvals.for_order(presented, basket, state), context.terms, context.device, context.name_of
+        )
     if isinstance(record, WristbandRecord):
         record = _check_storage(state, context) or record
     if isinstance(record, TapRefusal):
@@ -279,13 +281,6 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     )
 
 
-def _with_torn_debits(state: TapState, presented: PresentedWristband) -> PresentedWristband:
-    """Count the torn debits that this chip could not resolve, because they may be on a copy of it."""
-    torn = (intent for intent in state.torn_intents if intent.card == presented.card)
-    debits = [intent.amount_minor for intent in torn if intent.operation not in CREDITS]
-    return replace(presented, settlement=presented.settlement.with_unfinished(debits)) if debits else presented
-
-
 def _check_storage(state: TapState, context: TapContext) -> TapRefusal | None:
     """Refuse to start a tap that might not be saved."""
     obstacle = context.storage_obstacle()
@@ -304,8 +299,14 @@ def _decline(
     state: TapState, basket: Basket, presented: PresentedWristband, refusal: TapRefusal, context: TapContext
 ) -> Transition:
     # The check request is stored before the screen announces it, so the notice is true even after a power cut.
-    request_check = () if refusal.check is None else (events.RequestOnlineCheck(refusal.check, basket.tap_id),)
-    if refusal.reason is DeclineReason.CHECK_NEEDED:
+    request_check: tuple[events.Effect, ...] = ()
+    is_waiting = refusal.reason is DeclineReason.CHECK_NEEDED
+    if refusal.check is not None:
+        approval = approvals.approval_for(refusal.check, basket, presented, context.device.key_id)
+        # A declined order reserves nothing. Its response only shows that the service is reachable again.
+        approval = approval if is_waiting else replace(approval, amount_minor=0)
+        request_check = (events.RequestOnlineCheck(approval, refusal.check.limit, basket.tap_id),)
+    if is_waiting:
         armed = Armed(replace(basket, card=presented.card), context.now_us)
         return replace(state, phase=armed), (*request_check, Show(order_notice(TapNotice.CHECK_NEEDED, basket)))
     red = _red(presented, basket, with_charge_status(refusal, basket), context)

@@ -8,9 +8,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from mesh.core.approval import ATTEMPTS, parse_approval
 from mesh.core.chain import EntryBatch
 from mesh.core.currency import Currency
-from mesh.core.online_check import CheckRequest
+from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
@@ -97,27 +98,49 @@ class VenueViews:
         self._velocity.on_batch_received(batch, self._now_us())
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
-        terms, now_us = self.terms(), self._now_us()
-        digest = record_hash(record.encode())
-        written_at = self._views.cards.writer_of(card, digest)
-        account_minor = self._views.cards.account(card).balance_minor
-        taps = (
-            0 if terms is None else self._velocity.recent_taps(card, record.seq, now_us, terms.limits.velocity_window_s)
-        )
-        self._velocity.on_read(card, record.seq, now_us)
-        has_other_history = record.balance > account_minor and not fits_history(self._views.cards, record)
-        unsettled = unsettled_debits(self._views.cards, card, self._views.receipts.covers)
-        return SettlementStatus(
-            settled=account_minor >= 0 and written_at is not None and self._views.receipts.covers(*written_at),
-            response=self._views.checks.answer(card, digest),
-            check_state=self._checks.state(card, digest, now_us, self._views.receipts.own_progress),
+        cards, digest = self._views.cards, record_hash(record.encode())
+        written_at, account_minor = cards.writer_of(card, digest), cards.account(card).balance_minor
+        is_settled = self._settlement_test(card)
+        status = SettlementStatus(
+            settled=account_minor >= 0 and written_at is not None and is_settled(*written_at),
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
-            recent_taps=taps,
+            recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
-            unsettled_minor=sum(unsettled),
-            unsettled_taps=len(unsettled),
-            has_other_history=has_other_history,
+            has_other_history=record.balance > account_minor and not fits_history(cards, record),
         )
+        status = self._with_approvals(status, card, digest)
+        unsettled = unsettled_debits(cards, card, is_settled)
+        return replace(status, unsettled_minor=sum(unsettled), unsettled_taps=len(unsettled))
+
+    def _settlement_test(self, card: bytes) -> Callable[[bytes, int], bool]:
+        """Return whether an entry renews this wristband's limits: none does after a double spend that is unknown here.
+
+        Acknowledgements can arrive without the other copy's taps, through this zone's own uplink or a full phone.
+        """
+        notice = self._views.checks.answer(card, WHOLE_WRISTBAND)
+        if notice is not None and notice.verdict is CheckVerdict.HELD and not self._views.cards.account(card).conflicts:
+            return lambda log_id, seq: False
+        return self._views.receipts.covers
+
+    def _count_recent_taps(self, card: bytes, record: WristbandRecord) -> int:
+        terms, now_us = self.terms(), self._now_us()
+        window_s = 0 if terms is None else terms.limits.velocity_window_s
+        taps = self._velocity.recent_taps(card, record.seq, now_us, window_s)
+        self._velocity.on_read(card, record.seq, now_us)
+        return taps
+
+    def _with_approvals(self, status: SettlementStatus, card: bytes, digest: bytes) -> SettlementStatus:
+        """Add what other devices have reserved, and this reader's check of the record with this hash."""
+        approvals, request = self._views.approvals, self._checks.request_for(card, digest)
+        if known := approvals.known(card):
+            reserved_minor = sum(one.amount_minor for one in approvals.open(card) if not approvals.is_own(one))
+            status = replace(status, reserved_minor=reserved_minor, next_attempt=len(known) % ATTEMPTS)
+        approval = None if request is None else parse_approval(card, request.record_hash)
+        if approval is None or approvals.is_released(approval):
+            return status
+        state = self._checks.state(card, digest, self._now_us(), self._views.receipts.own_progress)
+        response = self._views.checks.answer(card, approval.subject)
+        return replace(status, approval=approval, response=response, check_state=state)
 
     def till_totals(self) -> Mapping[int, TillTotals]:
         terms = self.terms()

@@ -8,7 +8,8 @@ The first check that fails gives the reason:
 4. The amount is within the per-tap cap and the balance. Only a blank wristband can be issued.
 5. The till is within its top-up and payout caps (:mod:`mesh.views.wristbands.caps`), which also apply online.
 6. The wristband is within its offline limits (:mod:`reader.wristbands.offline_limits`), or the settlement service has
-   approved this exact record. A top-up that could not be spent here is declined.
+   approved this tap. A top-up that could not be spent here is declined, and a reissue above the offline ceiling needs
+   an approval.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from enum import Enum
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
+from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, record_hash
+from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, decode_record, record_hash
 from mesh.messages import _, capitalise, join_with_word, message_of, sentences
 from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals, first_exceeded_cap
 from mesh.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
@@ -107,6 +109,8 @@ class TapRefusal:
 class TapRequest:
     operation: Operation
     amount_minor: int
+    about: bytes = b""
+    """For a reissue, the record that it replaces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +130,8 @@ class PresentedWristband:
     settlement: SettlementStatus = UNKNOWN_SETTLEMENT
     till_totals: Mapping[int, TillTotals] = field(default_factory=dict)
     """This device's top-up and payout totals so far, by venue period."""
+    replaced: SettlementStatus = UNKNOWN_SETTLEMENT
+    """During a reissue, the status of the wristband whose account is moved."""
 
 
 def authorise(
@@ -387,6 +393,8 @@ def _check_offline_limits(
     tap: TapRequest, record: WristbandRecord, presented: PresentedWristband, terms: VenueTerms
 ) -> TapRefusal | None:
     current, settlement, response = _current_record(presented), presented.settlement, presented.settlement.response
+    if tap.operation is Operation.REISSUE:
+        return _check_reissue(tap, presented, terms)
     if current is None:
         return None
     if tap.operation is Operation.TOP_UP:
@@ -396,10 +404,7 @@ def _check_offline_limits(
     elif tap.operation in CREDITS:
         return None
     elif response is not None and response.verdict is CheckVerdict.ALLOWED:
-        if tap.amount_minor <= response.allowed_minor:
-            return None
-        text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(response.allowed_minor))
-        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee)
+        return _check_approved_amount(tap, offline_limits.approved_minor(response, settlement), settlement, terms)
     else:
         is_cash = tap.operation is Operation.PAYOUT
         limit = offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
@@ -409,6 +414,33 @@ def _check_offline_limits(
         text = decline_text.check_refused(tap.operation, response.verdict)
         return TapRefusal(DeclineReason.CHECK_REFUSED, text.staff, text.attendee)
     return _require_online_check(tap, settlement, CheckRequest(current.card, record_hash(current.encode()), limit))
+
+
+def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
+    """Require an approval to move more than the ceiling, because the old wristband may have spent it elsewhere."""
+    if tap.amount_minor <= terms.limits.ceiling_minor or (old := decode_record(tap.about).card) == presented.card:
+        return None
+    settlement, response = presented.replaced, presented.replaced.response
+    if response is None:
+        return _require_online_check(tap, settlement, CheckRequest(old, record_hash(tap.about), Limit.CEILING))
+    if response.verdict in {CheckVerdict.HELD, CheckVerdict.NOT_COUNTED}:
+        return None  # Only a service that knows no approvals says so, and these are the wristbands to replace.
+    if response.verdict is CheckVerdict.ALLOWED:
+        return _check_approved_amount(tap, response.allowed_minor, settlement, terms)
+    text = decline_text.check_refused(tap.operation, response.verdict)
+    return TapRefusal(DeclineReason.CHECK_REFUSED, text.staff, text.attendee)
+
+
+def _check_approved_amount(
+    tap: TapRequest, approved_minor: int, settlement: SettlementStatus, terms: VenueTerms
+) -> TapRefusal | None:
+    if tap.amount_minor <= approved_minor:
+        return None
+    if settlement.reserved_minor:
+        text = decline_text.reserved_elsewhere(terms.currency.format(settlement.reserved_minor))
+    else:
+        text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(approved_minor))
+    return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee)
 
 
 def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) -> bool:

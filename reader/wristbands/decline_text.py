@@ -80,6 +80,7 @@ _LIMITS: Final[Mapping[Limit, str]] = {
 _CEILINGS: Final[Mapping[Operation, str]] = {
     Operation.TOP_UP: _("This wristband has more on it than it may spend without the venue's office"),
     Operation.PAYOUT: _("This wristband has more on it than this till may pay out without the venue's office"),
+    Operation.REISSUE: _("The old wristband has more on it than this till may move without the venue's office"),
 }
 """Variants of the `Limit.CEILING` text for operations other than a sale."""
 
@@ -136,6 +137,11 @@ _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
         ),
         unknown=_("Hand nothing out, and send the guest to the venue's office."),
     ),
+    Operation.REISSUE: _OfflineAdvice(
+        staff=_("Reissue it at a till that is online, or here when the network is back."),
+        attendee=_("Your balance cannot be moved while this till is offline. Please go to another till."),
+        unknown=_("Send the guest to the venue's office."),
+    ),
 }
 
 
@@ -171,7 +177,10 @@ def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
 
 def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
     """Explain that the service approved only `balance`, which is less than the tap's amount."""
-    if operation is Operation.PAYOUT:
+    if operation is Operation.REISSUE:
+        staff = _("The ledger has only {balance} for the old wristband. Let this till sync, then reissue again.")
+        attendee = _("The venue's ledger has {balance} for your wristband. One moment, please.")
+    elif operation is Operation.PAYOUT:
         staff = _(
             "The venue's books have {balance} for this wristband, less than is on it. Hand nothing out, and send the "
             "guest to the venue's office."
@@ -186,6 +195,15 @@ def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
         )
         attendee = _("The venue's books have {balance} for your wristband. If that is wrong, please ask at the till.")
     return DeclineText(staff.format(balance=balance), attendee.format(balance=balance))
+
+
+def reserved_elsewhere(reserved: str) -> DeclineText:
+    staff = _(
+        "{amount} of this wristband's balance is reserved for an unfinished order. Try again once that order is "
+        "cancelled, or ask a manager to run 'tapmesh venue release'."
+    )
+    attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the venue's office.")
+    return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved))
 
 
 def _limit_text(operation: Operation, limit: Limit) -> str:

@@ -5,7 +5,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 1. The counters reset with this tap if the record read is settled, or was approved by an online check. A record is
    settled if an acknowledgement covers its tap and the local account is not negative: an acknowledgement proves that
    the service has the tap, not that the tap was funded.
-2. After an approval, only the approved amount limits the tap.
+2. An approval lifts the limits for the one tap that it was requested for (:mod:`mesh.core.approval`).
 3. Otherwise a tap that would exceed one of the four limits needs an online check. The ceiling and the tap limit apply
    to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
 4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
@@ -23,6 +23,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
 
+from mesh.core.approval import Approval
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind
 from mesh.core.offline_limits import Limit, OfflineLimits
@@ -65,6 +66,10 @@ class SettlementStatus:
     """The part of the account that taps in progress may still debit."""
     has_other_history: bool = False
     """True if the record shows more than the account, and missing entries cannot explain that."""
+    approval: Approval | None = None
+    """The request that `response` and `check_state` belong to."""
+    next_attempt: int = 0
+    """The `attempt` for a new request."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""
@@ -129,6 +134,14 @@ def exceeds_account(
     if settlement.has_other_history or (is_cash and not settlement.is_offline):
         return True
     return amount_minor > min(available_minor + limits.ceiling_minor, balance_minor - settlement.reserved_minor)
+
+
+def approved_minor(response: CheckResponse, settlement: SettlementStatus) -> int:
+    """Return what an ALLOWED response lets a tap debit. The service may have decided without the unsettled debits."""
+    available_minor = settlement.available_minor
+    if available_minor is None or not settlement.unsettled_minor:
+        return response.allowed_minor
+    return max(0, min(response.allowed_minor, available_minor))
 
 
 def limit_blocking_debit(

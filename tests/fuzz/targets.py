@@ -48,6 +48,7 @@ from mesh.core.acknowledgement_batch import (
     decode_acknowledgement_batch,
     sign_acknowledgement_batch,
 )
+from mesh.core.approval import Approval, decode_release
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode, encode
@@ -323,6 +324,10 @@ PLAIN: Final = {
     ),
     "check request": Target(
         lambda data: decode_check_request(data).encode(), (CheckRequest(bytes(8), bytes(32), Limit.TAPS).encode(),)
+    ),
+    "approval release": Target(
+        lambda data: decode_release(data).encode_release(),
+        (Approval(bytes(8), bytes(16), bytes(4), bytes(4), 0, 650).encode_release(),),
     ),
     "check answer": Target(reread_check_answer, (CHECK_ANSWER,)),
     "fiscal mark": Target(reread_fiscal_mark, (FISCAL_MARK,)),

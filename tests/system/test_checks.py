@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import signal
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -77,7 +79,7 @@ def test_online_check_authorises_a_sale_over_the_ceiling(reader: Reader) -> None
 
 @pytest.mark.proves("S1.7")
 @pytest.mark.full
-def test_an_answer_that_came_while_the_reader_was_off_is_used_after_its_restart(reader: Reader) -> None:
+def test_guest_who_was_declined_offline_pays_after_a_restart_with_a_network(reader: Reader) -> None:
     bar = reader.start()
     reader.present()
     assert order(bar, "topup 20.00")["event"] == "green"
@@ -91,3 +93,45 @@ def test_an_answer_that_came_while_the_reader_was_off_is_used_after_its_restart(
     while line["event"] == "amber":
         line = outcome(bar)
     assert (line["event"], line["balance_minor"]) == ("green", 1350)
+
+
+@pytest.mark.full
+def test_approval_of_a_failed_reader_is_released_by_a_manager_or_by_its_restart(reader: Reader) -> None:
+    service = reader.stack.enter_context(start_settlement(reader.directory.with_name("settlement")))
+    gateway = reader.stack.enter_context(start_gateway(reader.directory.with_name("gateway"), port_of(service)))
+    office = ("--venue", reader.directory.with_name("event"), "--no-mdns", "--interface", "127.0.0.1", "--json")
+
+    def manage(*words: str) -> dict:
+        return json.loads(run_ok(VENUE, *words, *office, peer_option(gateway)))
+
+    def fail_with_an_approval(bar: Program) -> None:
+        reader.present_again()
+        service.process.send_signal(signal.SIGSTOP)  # The guest must have left when the approval arrives.
+        assert order(bar, "payout")["notice"] == "check_needed"
+        reader.wristband.kill()
+        service.process.send_signal(signal.SIGCONT)
+        while outcome(bar)["notice"] != "check_answered":
+            pass
+        bar.kill()
+
+    bar = reader.start(peer_option(gateway))
+    bar.until("met")
+    reader.present()
+    assert order(bar, "topup 20.00")["event"] == "green"
+    fail_with_an_approval(bar)
+    (approval,) = manage("approvals")["approvals"]
+    assert (approval["device"], approval["amount_minor"]) == ("bar", 2000)
+    assert manage("release", approval["number"])["released"] == [approval]
+    assert manage("release", approval["number"])["released"] == []
+
+    bar = reader.start(peer_option(gateway))
+    bar.until("met")
+    fail_with_an_approval(bar)
+    assert len(manage("approvals")["approvals"]) == 1
+    bar = reader.start(peer_option(gateway))
+    bar.until("met")
+    reader.present_again()
+    line = order(bar, "payout")
+    while line["event"] == "amber":
+        line = outcome(bar)
+    assert (line["event"], line["amount_minor"]) == ("green", 2000)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
 from types import SimpleNamespace
@@ -95,6 +95,7 @@ class Station:
         own, logs = self.storage.own, [self.node.frontier.logs[log_id] for log_id in self.own_logs]
         intents, order = split_intent_rows(own.intents())
         sales = restore_sales_state(newest_first(logs, own.read_entries), order)
+        sales = replace(sales, approvals=self.views.approvals.own_outstanding())
         identity = ReaderIdentity(self.certificate, self.enrolled, self.trust)
         self.checkout = Checkout(venue, identity, self._now_us, decode_open_intents(intents), sales)
         self.sightings = Sightings(self.as_device())

@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -74,6 +74,7 @@ class SimCheckout:
         own, logs = process.storage.own, [process.node.frontier.logs[log_id] for log_id in process.own_logs]
         taps, partial_order = split_intent_rows(own.intents())
         sales_state = restore_sales_state(newest_first(logs, own.read_entries), partial_order)
+        sales_state = replace(sales_state, approvals=process.views.approvals.own_outstanding())
         self._checkout = product.Checkout(venue, identity, self._now_us, decode_open_intents(taps), sales_state)
         for opened in self.machine.open_intents:
             self._record_partial_payment(opened.intent)

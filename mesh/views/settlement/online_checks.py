@@ -1,9 +1,8 @@
 """The settlement service's responses to online checks of wristbands that reached an offline limit.
 
 * A response is valid if it verifies against the venue's root and its signer is not revoked, whichever log carried it.
-* It applies to one record of one wristband. Among several, the one based on the most ledger entries wins, and then the
-  most restrictive.
-* Requests are not tracked here: a reader that needs a response sends its own request.
+* It applies to one subject: a wristband's record, or an approval (:mod:`mesh.core.approval`). Among several, the one
+  based on the most ledger entries wins, and then the most restrictive.
 """
 
 from __future__ import annotations
@@ -54,6 +53,10 @@ class OnlineChecksView:
         responses = self._responses.get(card + record_hash) or ()
         trusted = [response for response in responses if response.signer.serial not in self._trust.revocations]
         return max(trusted, key=_precedence).answer if trusted else None
+
+    def has_response(self, card: bytes, record_hash: bytes) -> bool:
+        """Return True if any service, revoked or not, has responded about this subject."""
+        return card + record_hash in self._responses
 
     @property
     def count(self) -> int:

@@ -1,0 +1,107 @@
+"""`tapmesh venue approvals` and `tapmesh venue release`: money that is reserved for unfinished orders."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import click
+import trio
+
+from mesh.commands.inspection import print_json
+from mesh.commands.options import venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import (
+    network_options,
+    print_registry_update,
+    publishing_advice,
+    read_config,
+    sync_with_devices,
+)
+from mesh.core.currency import Currency
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.approvals import OpenApproval, list_approvals, release_approvals
+from mesh.shell.system.output import Json
+from mesh.views.wristbands.number import wristband_number
+
+_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+_NOT_REACHED: Final = "No device was reached, so the office may not know of every approval."
+
+
+@click.command("approvals")
+@venue_option
+@network_options
+@_JSON
+def approvals_command(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, as_json: bool
+) -> None:
+    """List the approvals that reserve money for unfinished orders.
+
+    The ledger approves a tap above the offline limits by reserving its amount. The reader uses or releases the
+    approval within minutes, unless it fails or loses its network.
+    """
+    with exit_on_error():
+        publication = sync_with_devices(venue, peers, interface, mdns=mdns, quiet=True)
+        print_registry_update(publication.recovery)
+        found, currency = trio.run(list_approvals, venue), read_config(venue).currency
+    if as_json:
+        print_json({"approvals": _fields(found), "currency": currency.code, "reached": bool(publication.reached)})
+        return
+    echo_lines([_describe(one, currency) for one in found] or ["No open approvals."])
+    if not publication.reached:
+        echo(_NOT_REACHED)
+
+
+@click.command("release")
+@click.argument("number", metavar="WRISTBAND")
+@venue_option
+@network_options
+@_JSON
+def release_command(
+    number: str, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, as_json: bool
+) -> None:
+    """Release the money that a wristband has reserved for unfinished orders.
+
+    Ask the staff of the reader first. If they did complete the order while offline, a copy of the wristband could
+    spend the same money again.
+
+    \b
+    Example:
+      tapmesh venue release 3f9a-77c2 --venue ./event
+    """
+    with exit_on_error():
+        sync = partial(sync_with_devices, venue, peers, interface, mdns=mdns, quiet=True)
+        publication = sync()
+        print_registry_update(publication.recovery)
+        released, currency = trio.run(release_approvals, venue, number), read_config(venue).currency
+        if released and publication.reached:
+            publication = sync()
+    if as_json:
+        print_json({"released": _fields(released), "currency": currency.code, "reached": bool(publication.reached)})
+        return
+    nothing = f"Wristband {number} has no open approval. Nothing was changed."
+    echo_lines([f"Released: {_describe(one, currency)}" for one in released] or [nothing])
+    if not publication.reached:
+        advice = publishing_advice(venue, "No device was reached, so the release is not published yet")
+        echo(advice if released else _NOT_REACHED)
+    elif released:
+        echo_lines([publication.summary, *publication.warnings])
+
+
+def _describe(one: OpenApproval, currency: Currency) -> str:
+    amount, number = currency.format(one.approval.amount_minor), wristband_number(one.approval.card)
+    return f"{amount} of wristband {number}, reserved at {one.device_name}"
+
+
+def _fields(found: Sequence[OpenApproval]) -> list[Json]:
+    return [
+        {
+            "card": one.approval.card.hex(),
+            "number": wristband_number(one.approval.card),
+            "device": one.device_name,
+            "amount_minor": one.approval.amount_minor,
+        }
+        for one in found
+    ]
