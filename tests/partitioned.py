@@ -2,7 +2,7 @@
 
 ::
 
-    site = Site(ledger_path)
+    site = Site(tmp_path)
     a, b = site.reader("A"), site.reader("B")
     chip = site.top_up(a, 50_000)       # settled, and known everywhere
     b.is_online = False
@@ -12,10 +12,10 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from dataclasses import replace
 
 from gateway.settlement.service import build_batch, sign_decision
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis, validate_batch
@@ -30,6 +30,7 @@ from reader.tap.ports import ReaderIdentity
 from reader.tap.venue_views import VenueViews
 from tests.counter import Counter, World, greens, notices
 from tests.factory import LogWriter
+from tests.ledger_stores import SqliteLedgers
 
 
 class Replica:
@@ -76,12 +77,13 @@ class Gateway(Replica):
 class Site:
     """A per-tap cap of 50.00, and so an offline ceiling of 150.00 unless `limits` say otherwise."""
 
-    def __init__(self, path, open_ledger=SqliteLedger, **limits):
+    def __init__(self, directory, ledgers=None, **limits):
         self.world = World()
         self.world.terms = replace(self.world.terms, stated=ConfiguredLimits(**limits))
-        self.root, self._path, self._open_ledger = self.world.venue.root, path, open_ledger
+        self.root, self._directory, self._ledgers = self.world.venue.root, directory, ledgers or SqliteLedgers()
         self.service = self.world.venue.device("settlement", Role.SETTLEMENT)
-        self.ledger = open_ledger(path, self.root)
+        self._stack = ExitStack()
+        self.restart_ledger()
         self.gateway = Gateway(self, "gateway")
         self.readers = []
 
@@ -89,9 +91,15 @@ class Site:
         self.readers.append(Reader(self, name))
         return self.readers[-1]
 
-    def restart_ledger(self, path=None):
-        self.ledger.close()
-        self.ledger = self._open_ledger(path or self._path, self.root)
+    def restart_ledger(self, *, is_lost=False):
+        self.close()
+        if is_lost:
+            self._directory /= "new"
+            self._directory.mkdir()
+        self.ledger = self._stack.enter_context(self._ledgers.open(self._directory, self.root))
+
+    def close(self):
+        self._stack.close()
 
     def sync(self, *readers):
         """Connect these readers to their gateways. The default is all that are online."""

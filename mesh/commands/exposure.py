@@ -37,7 +37,7 @@ EXAMPLE_CAP: Final = 50
 @click.argument("plan_file", metavar="[PLAN.toml]", required=False, type=FILE)
 @click.option("--example", is_flag=True, help="Print a commented example PLAN.toml and exit.")
 @click.option("--venue", type=click.Path(path_type=Path, file_okay=False), help="Event directory to read limits from.")
-@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers in a zone; repeatable.")
+@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers and tills; repeatable.")
 @click.option("--balance", metavar="AMOUNT", help="Highest balance on a cloned wristband.  [default: unlimited]")
 @click.option("--per-tap-cap", metavar="AMOUNT", help="Maximum amount per tap.  [default: the ceiling]")
 @click.option("--ceiling", metavar="AMOUNT", help="Maximum offline spend per wristband.  [default: 3 times the cap]")
@@ -48,7 +48,9 @@ EXAMPLE_CAP: Final = 50
 @click.option("--pace", metavar="TIME", help="Time between a clone's taps.  [default: 1m]")
 @click.option("--revoked", metavar="TIME", help="Delay until a revocation reaches readers.  [default: --noticed]")
 @click.option("--sales-per-reader-minute", type=float, metavar="NUMBER", help="Peak sales rate.  [default: 1.5]")
-@click.option("--tills", type=click.IntRange(0), default=1, show_default=True, help="Number of tills that pay out.")
+@click.option(
+    "--tills", type=click.IntRange(0), default=1, show_default=True, help="How many of the readers are tills."
+)
 @click.option("--plot", type=FILE, metavar="FILE.svg", help="Also save a plot as SVG.")
 @click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 def exposure(
@@ -148,6 +150,8 @@ def _build_clone_threat(
         wristbands=draft.copies.wristbands,
         noticed_s=draft.copies.noticed_s,
         pace_s=plan.thief.pace_s,
+        tills=options["tills"],
+        stated=configured,
     )
     if effective_cap is None:
         example_loss = plan.currency.format(threat.exposure_minor(plan.readers))

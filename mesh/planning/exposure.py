@@ -1,15 +1,17 @@
 """An upper bound on the loss from cloned wristbands while a venue is partitioned.
 
-A clone is declined wherever a tap that consumed its record is known. Each partition therefore honours a wristband's
-balance once, and the genuine balance covers only one of them::
+Each partition accepts a wristband's unsettled debits up to the offline limits, however many copies it sees
+(:mod:`reader.wristbands.offline_limits`). The genuine balance covers one partition::
 
-    taps      = min(offline tap limit, velocity taps x (noticed // window + 1), noticed // pace + 1)
-    spent     = min(offline ceiling, per-tap cap x taps)
-    exposure  = wristbands x (partitions - 1) x spent
+    at a bar        = min(offline ceiling, per-tap cap x offline tap limit)
+    at a till       = offline ceiling, because one payout or reissue can take all of it
+    exposure        = wristbands x the sum over all partitions but one, taking those with a till first
+    reimbursements  = wristbands x reimbursement cap
 
-The bound assumes a thief in every partition who spends the maximum from the start. Balances are not capped, so they
-limit the loss only in a what-if calculation. Offline limits are not renewed while the settlement service is
-unreachable. `tapmesh plan` estimates detection times for a partly connected venue.
+A reader cannot link a replacement to its predecessor before the reissue's entry arrives, so each replacement counts as
+a further wristband. The velocity limit is not a term, because it follows a counter on the chip and a restart resets it.
+Nothing enforces a balance or a thief's pace, so those limit the loss only in what-if calculations. `tapmesh plan`
+estimates detection times for a partly connected venue.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from mesh.core.offline_limits import OfflineLimits
+from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits, OfflineLimits
 
 
 class ExposureFactor(Enum):
@@ -41,33 +43,58 @@ class CloneThreat:
     balance_minor: int | None
     """Assumed balance of each cloned wristband, or None for unlimited."""
     wristbands: int
-    """Number of distinct wristbands, each cloned any number of times."""
+    """Number of distinct wristbands, including replacements, each cloned any number of times."""
     noticed_s: float
     """Time until the partitions exchange their taps."""
     pace_s: float
-    """Time between a clone's taps, including queueing."""
+    """Time between a thief's taps in one partition, including queueing."""
+    tills: int = 1
+    """Number of the readers that are tills."""
+    stated: ConfiguredLimits = DEFAULT_LIMITS
+    """The configured limits, from which the reimbursement cap derives."""
 
     @property
     def taps(self) -> int:
-        """Maximum taps by one clone in one partition."""
-        limits = self.limits
-        by_velocity = limits.velocity_taps_max * (int(self.noticed_s // limits.velocity_window_s) + 1)
-        return min(limits.taps_max, by_velocity, int(self.noticed_s // self.pace_s) + 1)
+        """Maximum taps by all copies of a wristband in one partition."""
+        return self.limits.taps_max
 
     @property
     def spent_minor(self) -> int:
-        """Maximum spending by one clone in one partition."""
+        """Maximum spending by all copies of a wristband in one partition without a till."""
         return min(self.unlimited_minor, self.limits.ceiling_minor)
+
+    @property
+    def till_spent_minor(self) -> int:
+        """Like `spent_minor`, in a partition with a till."""
+        return self._within_balance(self.limits.ceiling_minor)
 
     @property
     def unlimited_minor(self) -> int:
         """The value of `spent_minor` without the offline ceiling."""
-        spent = self.per_tap_cap_minor * self.taps
-        return spent if self.balance_minor is None else min(spent, self.balance_minor)
+        return self._within_balance(self.per_tap_cap_minor * self.taps)
+
+    def _within_balance(self, amount_minor: int) -> int:
+        return amount_minor if self.balance_minor is None else min(amount_minor, self.balance_minor)
+
+    @property
+    def reimbursement_cap_minor(self) -> int:
+        return self.stated.caps(self.per_tap_cap_minor).copy_minor
+
+    @property
+    def reimbursements_minor(self) -> int:
+        """The most that the venue repays to the owners of the wristbands, in addition to the exposure."""
+        return self.wristbands * self.reimbursement_cap_minor
 
     def exposure_minor(self, partitions: int) -> int:
         """Return the total spending beyond the genuine balances."""
-        return self.wristbands * max(0, partitions - 1) * self.spent_minor
+        uncovered = max(0, partitions - 1)
+        with_till = min(self.tills, uncovered)
+        return self.wristbands * (with_till * self.till_spent_minor + (uncovered - with_till) * self.spent_minor)
+
+    def paced(self) -> CloneThreat:
+        """Return a copy whose tap limit is what a thief can reach at the assumed pace, before being noticed."""
+        taps = min(self.taps, int(self.noticed_s // self.pace_s) + 1)
+        return replace(self, limits=replace(self.limits, taps_max=taps))
 
     def halved(self, factor: ExposureFactor) -> CloneThreat:
         """Return a copy with one factor halved. Integers round down, and the velocity limit stays at least 1."""

@@ -17,7 +17,12 @@ from mesh.planning.plan import format_length
 from mesh.planning.stolen import CashSource, StolenDeviceExposure
 
 FORMAT: Final = "tapmesh-exposure/1"
-BOUND: Final = "These are bounds, with a thief at every reader at once. 'tapmesh plan' says what is likely."
+BOUND: Final = (
+    "These are bounds, with a thief at every reader at once. They require up-to-date readers, tills and settlement "
+    "service, and count tills among the readers. 'tapmesh plan' says what is likely."
+)
+_NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
+"""Factors that do not change the bound. Only the JSON report lists them."""
 
 
 def show(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, console: Console) -> None:
@@ -40,12 +45,19 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     """Return paragraphs that explain the clone exposure and the limit that determines it."""
     threat, worst = exposure.threat, exposure.worst
     spent, total = currency.format(threat.spent_minor), currency.format(worst.exposure_minor)
+    at_till = ""
+    if threat.tills and threat.till_spent_minor > threat.spent_minor:
+        at_till = f", or {currency.format(threat.till_spent_minor)} at a till"
     paragraphs = [
         (
-            f"With every reader alone for {format_length(threat.noticed_s)}, {threat.wristbands} copied wristbands can "
-            f"cost up to {total}: each is spent at {worst.parts} readers, {spent} in at most {threat.taps} taps at "
-            f"each, and the genuine balance covers only one of them."
-        )
+            f"With every reader alone, {threat.wristbands} copied wristbands can cost up to {total}: all copies of one "
+            f"wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the genuine "
+            "balance covers one reader. Each replacement of a wristband counts as a further wristband."
+        ),
+        (
+            f"Reimbursing their owners can add up to {currency.format(threat.reimbursements_minor)}: "
+            f"{currency.format(threat.reimbursement_cap_minor)} per wristband ('tapmesh venue limits --copy-cap')."
+        ),
     ]
     if exposure.dominant is not None:
         paragraphs.append(
@@ -62,6 +74,12 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     best = exposure.halvings[0]
     if best.factor not in LIMITS and best.exposure_minor < worst.exposure_minor:
         paragraphs.append(f"Half of {best.factor.value} leaves {currency.format(best.exposure_minor)}.")
+    if (paced_minor := threat.paced().exposure_minor(worst.parts)) < worst.exposure_minor:
+        paragraphs.append(
+            f"If thieves tap only once per {format_length(threat.pace_s)} at each reader and are noticed within "
+            f"{format_length(threat.noticed_s)}, they take at most {currency.format(paced_minor)}. No reader enforces "
+            "that."
+        )
     return paragraphs
 
 
@@ -117,11 +135,15 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
         },
         "taps": threat.taps,
         "spent_minor": threat.spent_minor,
+        "till_spent_minor": threat.till_spent_minor,
         "situations": [
             {"what": scenario.name, "parts": scenario.parts, "exposure_minor": scenario.exposure_minor}
             for scenario in exposure.situations
         ],
         "exposure_minor": exposure.worst.exposure_minor,
+        "reimbursement_cap_minor": threat.reimbursement_cap_minor,
+        "reimbursements_minor": threat.reimbursements_minor,
+        "paced_exposure_minor": threat.paced().exposure_minor(exposure.worst.parts),
         "dominant": None if exposure.dominant is None else exposure.dominant.factor.name.lower(),
         "halved": {halving.factor.name.lower(): halving.exposure_minor for halving in exposure.halvings},
         "stolen": {
@@ -155,14 +177,17 @@ def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
         table.add_row(
             scenario.name, str(scenario.parts), _amount(currency, each), _amount(currency, scenario.exposure_minor)
         )
+    amounts = exposure.threat.reimbursement_cap_minor, exposure.threat.reimbursements_minor
+    table.add_row("plus reimbursements", "", *(_amount(currency, amount) for amount in amounts))
     return table
 
 
 def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
     table = _table("With every reader alone, and half of one thing", "now", "leaves")
     for halving in exposure.halvings:
-        now = _current_value(halving, exposure, currency)
-        table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
+        if halving.factor not in _NOT_TERMS:
+            now = _current_value(halving, exposure, currency)
+            table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
     return table
 
 
@@ -194,11 +219,7 @@ def _current_value(halving: HalvingResult, exposure: CloneExposure, currency: Cu
             return _amount(currency, threat.per_tap_cap_minor)
         case ExposureFactor.TAPS:
             return str(limits.taps_max)
-        case ExposureFactor.VELOCITY:
-            return f"{limits.velocity_taps_max}/{format_length(limits.velocity_window_s)}"
-        case ExposureFactor.NOTICED:
-            return format_length(threat.noticed_s)
-        case ExposureFactor.WRISTBANDS:
+        case _:
             return str(threat.wristbands)
 
 

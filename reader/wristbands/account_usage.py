@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import pairwise
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from mesh.entries.transaction import MOVED_AWAY
+from mesh.core.kinds import Operation
+from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
 from mesh.views.wristbands.view import WristbandsView
+
+_DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
+"""A correction stands for the torn sales that it undoes, which have no entries."""
 
 
 class _Write(NamedTuple):
@@ -23,15 +27,17 @@ class _Write(NamedTuple):
 def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[bytes, int], bool]) -> list[int]:
     """Return the amounts of the unsettled sales and payouts of a wristband, and of all those that it replaced.
 
-    `is_settled` takes a log id and a seq. Voids are not deducted, just as on the chip.
+    `is_settled` takes a log id and a seq. As on the chip, a sale still counts after it was voided, aborted or
+    corrected. Otherwise a thief could raise a copy's counter for free, until :func:`fits_history` accepts it elsewhere.
     """
-    debits = [
-        cards.ref(member, txn)
-        for member in _with_predecessors(cards, card)
-        for txn in cards.account(member).counted
-        if txn.delta_minor < 0 and txn.operation != MOVED_AWAY
-    ]
+    debits = [cards.ref(member, txn) for member in _with_predecessors(cards, card) for txn in _debits(cards, member)]
     return [debit.amount_minor for debit in debits if not is_settled(debit.log_id, debit.seq)]
+
+
+def _debits(cards: WristbandsView, card: bytes) -> list[Transaction]:
+    account = cards.account(card)
+    taps = (*account.counted, *filter(cards.is_aborted, account.uncounted))
+    return [txn for txn in taps if txn.operation in _DEBITS]
 
 
 def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:

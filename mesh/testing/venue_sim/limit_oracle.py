@@ -3,7 +3,7 @@
 The oracle knows everything that the settlement service has received and answered. A reader knows less, so it may be
 stricter than these rules but never more lenient:
 
-* The offline counters reset only at a record that is settled, or for which an online check returned ALLOWED.
+* The offline counters reset only at a record that is settled, or if an online check for this tap returned ALLOWED.
 * Otherwise the amount spent and the tap count continue from the record that was read.
 * Without an ALLOWED response, a sale or payout must stay within the spending ceiling and the tap limit.
 """
@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from mesh.core.approval import parse_approval
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.testing.scenario import LimitsConfig
@@ -23,7 +24,7 @@ DEBITS = {Operation.SALE, Operation.PAYOUT}
 
 
 class SettlementHistory(Protocol):
-    """The wristband records, by hash, that the settlement service has settled or allowed."""
+    """The subjects of the checks that the settlement service has allowed, and the records that it has settled."""
 
     allowed: set[bytes]
 
@@ -36,14 +37,15 @@ def find_limit_violation(intent: Intent, limits: LimitsConfig, service: Settleme
         return ""
     read, written = decode_record(intent.witness[:RECORD_BYTES]), decode_record(intent.written[:RECORD_BYTES])
     read_hash = record_hash(intent.witness)
+    is_approved = _is_approved(intent, service)
     spent = intent.amount_minor if intent.operation in DEBITS else 0
     continued = read.allowance_seq, read.offline_spent + spent
     if (written.allowance_seq, written.offline_spent) != continued:
         if (written.allowance_seq, written.offline_spent) != (read.seq, spent):
             return "wrote incorrect offline counters to a wristband"
-        if read_hash not in service.allowed and not service.has_settled(read_hash):
+        if not is_approved and not service.has_settled(read_hash):
             return "reset the offline counters at a record that the settlement service has not seen"
-    if intent.operation not in DEBITS or read_hash in service.allowed:
+    if intent.operation not in DEBITS or is_approved:
         return ""
     ceiling = limits.offline_ceiling_cents
     if written.offline_spent > (DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
@@ -52,3 +54,9 @@ def find_limit_violation(intent: Intent, limits: LimitsConfig, service: Settleme
     if taps > (DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps):
         return f"approved {taps} consecutive offline taps"
     return ""
+
+
+def _is_approved(intent: Intent, service: SettlementHistory) -> bool:
+    read_hash = record_hash(intent.witness)
+    approvals = filter(None, (parse_approval(intent.card, subject) for subject in service.allowed))
+    return any(read_hash.startswith(approval.record) and approval.is_for(intent.tap_id) for approval in approvals)

@@ -41,14 +41,19 @@ def test_each_clone_spends_the_ceiling_in_all_partitions_but_one():
     [
         (replace(THREAT, balance_minor=1500), 20, 1500),
         (replace(THREAT, per_tap_cap_minor=100), 20, 2000),
-        (replace(THREAT, per_tap_cap_minor=100, noticed_s=599.0), 4, 400),
-        (replace(THREAT, per_tap_cap_minor=100, noticed_s=600.0), 8, 800),
-        (replace(THREAT, per_tap_cap_minor=100, noticed_s=59.0), 1, 100),
-        (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0), 2, 200),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=59.0), 20, 2000),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=59.0).paced(), 1, 100),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0).paced(), 2, 200),
     ],
 )
 def test_spending_bound_per_partition(threat, taps, spent_minor):
     assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
+
+
+@pytest.mark.parametrize(("tills", "each_minor"), [(0, 3 * 2000), (1, 6000 + 2 * 2000), (9, 3 * 6000)])
+def test_till_pays_out_the_ceiling_in_one_tap(tills, each_minor):
+    threat = replace(THREAT, limits=replace(LIMITS, taps_max=1), tills=tills)
+    assert threat.exposure_minor(4) == 3 * each_minor
 
 
 def test_only_limits_apply_without_an_assumed_balance():
@@ -161,11 +166,22 @@ def test_example_plan_works_unchanged(example):
     assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
 
-@pytest.mark.parametrize(
-    "options", [("--ceiling", "40"), ("--taps", "1"), ("--wristbands", "2"), ("--noticed", "1s"), ("--zone", "main=2")]
-)
+@pytest.mark.parametrize("options", [("--ceiling", "40"), ("--taps", "1"), ("--wristbands", "2"), ("--zone", "main=2")])
 def test_option_overrides_the_file(example, options):
     assert figures(example, *options)["exposure_minor"] < figures(example)["exposure_minor"]
+
+
+def test_pace_is_only_a_what_if_option(example):
+    usual, slow = figures(example), figures(example, "--noticed", "1s")
+    assert slow["paced_exposure_minor"] < slow["exposure_minor"] == usual["exposure_minor"]
+    assert "No reader enforces that." in " ".join(run(example, "--noticed", "1s").stdout.split())
+
+
+def test_reimbursements_are_a_separate_term():
+    options = ("--zone", "main=2", "--per-tap-cap", "50", "--wristbands", "2")
+    report = figures(*options, "--ceiling", "100")
+    assert (report["exposure_minor"], report["reimbursements_minor"]) == (2 * 10_000, 2 * 15_000)
+    assert "can add up to EUR 300.00: EUR 150.00 per wristband" in " ".join(run(*options).stdout.split())
 
 
 def test_balance_is_only_a_what_if_option(example):

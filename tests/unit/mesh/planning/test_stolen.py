@@ -141,6 +141,7 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(cap,
     """A clone spends greedily at each isolated bar until it is declined."""
     world = limited(cap, ceiling, taps)
     threat = CloneThreat(world.terms.limits, cap, balance_minor=None, wristbands=1, noticed_s=3600.0, pace_s=60.0)
+    threat = replace(threat, tills=0)
     rich = world.chip(1_000_000)
     stolen = []
     for bar in isolated_bars(world, parts):

@@ -21,18 +21,24 @@ from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.wristbands.authorisation import DeclineReason
 from tests.counter import CAP_MINOR, greens, notices, reds
 from tests.factory import LogWriter
+from tests.ledger_stores import PostgresLedgers
 from tests.partitioned import Gateway, Site
 
 BALANCE_MINOR = 50_000
 CEILING_MINOR = 3 * CAP_MINOR
+ON_BOTH_STORES = pytest.mark.parametrize(
+    "site", ["sqlite", pytest.param("postgresql", marks=pytest.mark.full)], indirect=True
+)
 
 
 @pytest.fixture
-def site(tmp_path):
-    site = Site(tmp_path / "settlement.db", velocity_taps_max=1000)
+def site(tmp_path, request):
+    is_postgresql = getattr(request, "param", None) == "postgresql"
+    ledgers = PostgresLedgers(request.getfixturevalue("database_address")) if is_postgresql else None
+    site = Site(tmp_path, ledgers, velocity_taps_max=1000)
     site.reader("A"), site.reader("B")
     yield site
-    site.ledger.close()
+    site.close()
 
 
 @pytest.fixture
@@ -99,8 +105,9 @@ def test_simultaneous_requests_get_one_approval(site, chip):
     assert "EUR 500.00 of this wristband's balance is reserved" in red.refusal.staff
 
 
+@ON_BOTH_STORES
 @pytest.mark.parametrize("event", ["nothing", "restart", "rebuild", "restore"])
-def test_used_approval_reserves_its_amount_until_its_tap_arrives(site, chip, event, tmp_path):
+def test_used_approval_reserves_its_amount_until_its_tap_arrives(site, chip, event):
     a, b = site.readers
     copy = chip.clone()
     approve_payout_and_cut_off(site, a, chip)
@@ -108,7 +115,7 @@ def test_used_approval_reserves_its_amount_until_its_tap_arrives(site, chip, eve
     if event == "restore":
         # The request is lost too, so only the published response shows the approval.
         site.gateway.counts.pop(a.control), b.replica.counts.pop(a.control)
-        site.restart_ledger(tmp_path / "empty.db")
+        site.restart_ledger(is_lost=True)
     elif event != "nothing":
         site.restart_ledger()
     if event == "rebuild":
@@ -243,6 +250,7 @@ def test_device_cannot_reserve_money_in_the_name_of_another(site, chip):
 # -- Mixed versions ----------------------------------------------------------------------------------------------------
 
 
+@ON_BOTH_STORES
 def test_upgraded_ledger_applies_the_releases_that_it_stored_before(site, chip, monkeypatch):
     a, b = site.readers
     ask_for_payout(a, chip)

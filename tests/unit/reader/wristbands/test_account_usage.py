@@ -6,7 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.wristband_record import RECORD_BYTES
 from tests.counter import CAP_MINOR, greens
 from tests.partitioned import Site
 
@@ -15,9 +16,9 @@ CEILING_MINOR = 3 * CAP_MINOR
 
 @pytest.fixture
 def site(tmp_path, request):
-    site = Site(tmp_path / "settlement.db", velocity_taps_max=1000, **getattr(request, "param", {}))
+    site = Site(tmp_path, velocity_taps_max=1000, **getattr(request, "param", {}))
     site.reader("A"), site.reader("B")
-    with closing(site.ledger):
+    with closing(site):
         yield site
 
 
@@ -80,6 +81,22 @@ def test_copy_from_a_cut_off_reader_cannot_overdraw_the_account(site):
     assert a.pay_out(chip) == 10_000
     site.sync()
     assert not a.pay(copy, CAP_MINOR)
+
+
+def test_sale_still_counts_after_it_was_voided_aborted_or_corrected(site):
+    a, b = site.readers
+    chip, b.is_online = site.top_up(a, 50_000), False
+    copy = chip.clone()
+    assert b.pay(chip, CAP_MINOR)
+    b.void_last()
+    assert greens(b.hold(chip))
+    b.sale(CAP_MINOR)
+    (green,) = greens(b.hold(chip))
+    b.replica.append(b.log, Kind.ABORT, green.intent.abort_body())
+    newest = green.intent.written[:RECORD_BYTES]
+    b.ring(Operation.REISSUE, 50_000, newest, chip.card)
+    assert greens(b.hold(chip))
+    assert b.presented(copy).settlement.unsettled_minor == 3 * CAP_MINOR
 
 
 def test_top_up_at_a_cut_off_till_is_spent_before_its_entry_arrives(site):
