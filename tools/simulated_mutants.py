@@ -11,6 +11,7 @@ A mutant's header (see tools/mutants.py) names the scenario that detects it, or 
     Simulator: two-zones, swindler         # plus an adversary, or a fault that is injected twice
     Simulator: shell                       # the production I/O layer (mesh.testing.shell.run)
     Simulator: shell, disk_fails           # plus a keyword option of `run_shell`
+    Simulator: people                      # the check that follows people, whose seeds are short: up to 1,000
     Simulator: - TLS is not simulated      # out of scope
 
 A mutant is detected if an invariant is violated or the simulation crashes. As a baseline, the first few seeds of each
@@ -34,6 +35,7 @@ from typing import Final
 from tools.mutants import MUTANTS, BadMutant, Mutant, apply, copy_tree, read_mutant
 
 SEEDS_MAX: Final = 50
+PEOPLE_SEEDS_FACTOR: Final = 20
 MUTANT_TIMEOUT_S: Final = 600
 OUT_OF_SCOPE: Final = "- "
 
@@ -41,6 +43,7 @@ RUNNER: Final = """
 import json, sys, traceback
 from dataclasses import replace
 from mesh.testing.command.packaged import find_scenario
+from mesh.testing.people.search import draw_history, run_history
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
 from mesh.testing.shell.run import run_shell
@@ -48,6 +51,8 @@ from mesh.testing.shell.run import run_shell
 name, extra, first, last, every = sys.argv[1], sys.argv[2].split(), int(sys.argv[3]), int(sys.argv[4]), sys.argv[5]
 
 def run_seed(seed):
+    if name == "people":
+        return [str(violation) for violation in run_history(draw_history(seed)).violations]
     if name == "shell":
         run_shell(seed, **{key: True for key in extra})
         return []
@@ -120,6 +125,8 @@ def run_seeds(
 def detect(mutant: Mutant, seeds_max: int = SEEDS_MAX) -> Detection:
     """Apply a mutant to a copy of the tree and run seeds until one detects it."""
     started = time.monotonic()
+    if mutant.simulator == "people":
+        seeds_max *= PEOPLE_SEEDS_FACTOR
     with tempfile.TemporaryDirectory() as directory:
         tree = Path(directory)
         copy_tree(tree)
