@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -30,27 +29,15 @@ _FLOWS: Final = {
 }
 
 
-class Reaction(Enum):
-    """What follows a torn write or a request for an online check."""
-
-    RETRY = auto()
-    CANCEL = auto()
-    RESTART_AND_RETRY = auto()
-    RESTART_AND_CANCEL = auto()
-
-
 @dataclass(frozen=True, slots=True)
 class Mishap:
+    """What interrupts a tap. The flags apply to a torn write or, without a `tear`, to an online check."""
+
     tear: Tear | None = None
-    reaction: Reaction = Reaction.RETRY
-
-    @property
-    def cancels(self) -> bool:
-        return self.reaction in {Reaction.CANCEL, Reaction.RESTART_AND_CANCEL}
-
-    @property
-    def restarts(self) -> bool:
-        return self.reaction in {Reaction.RESTART_AND_RETRY, Reaction.RESTART_AND_CANCEL}
+    cancels: bool = False
+    restarts: bool = False
+    disconnects: bool = False
+    """The reader loses its network as soon as the online check is answered."""
 
 
 NO_MISHAP: Final = Mishap()
@@ -111,10 +98,7 @@ class Counters:
         read = chip.state
         screen = self._present(station, person, chip, mishap.tear)
         if _is_notice(screen, TapNotice.CHECK_NEEDED):
-            notes.append("online check")
-            if mishap.tear is not None or not mishap.cancels:
-                self._await_check(station)
-                screen = self._present(station, person, chip, mishap.tear)
+            screen = self._after_check(station, person, chip, mishap, notes) or screen
         if _is_notice(screen, TapNotice.HOLD_AGAIN) and mishap.tear is not None:
             notes.append(f"torn {mishap.tear.name.lower()} the write" + ", restart" * mishap.restarts)
             screen = self._after_tear(station, person, chip, read, mishap) or screen
@@ -123,11 +107,25 @@ class Counters:
         self.venue.sync()
         return screen
 
-    def _await_check(self, station: Station) -> None:
-        self.venue.sync()
+    def _after_check(
+        self, station: Station, person: Person, chip: Chip, mishap: Mishap, notes: list[str]
+    ) -> Screen | None:
+        notes.append("online check")
+        leaves = mishap.tear is None and (mishap.cancels or mishap.restarts)
+        if mishap.disconnects or not leaves:
+            self.venue.sync()
+        if mishap.disconnects:
+            station.zone = 1 + max(other.zone for other in self.venue.stations)
+            notes.append("cut off")
+        if leaves and mishap.restarts:
+            station.restart()
+            notes.append("restart")
+        if leaves:
+            return None
         if not station.tick():
             self.venue.wait(CHECK_TIMEOUT_S + 1)
             station.tick()
+        return self._present(station, person, chip, mishap.tear)
 
     def _after_tear(
         self, station: Station, person: Person, chip: Chip, read: ChipState, mishap: Mishap

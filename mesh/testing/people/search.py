@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from mesh.testing.people.counter import NO_MISHAP, Mishap, Reaction
+from mesh.testing.people.counter import NO_MISHAP, Mishap
 from mesh.testing.people.evening import Evening, Step
 from mesh.testing.people.staff import Remedy
 from mesh.testing.people.station import Tear
@@ -35,7 +35,9 @@ THEMES: Final = {
         "partition copy_between_purchases spree spree pay_out",
         "pay_out? partition pay_out_everywhere",
         "copy partition spree pay_out",
-        "pay_out?",
+        "copy pay_out/ thief_pays_out",
+        "copy pay_out/ lose_wristband ask_for_help pay_out",
+        "partition lose_wristband ask_for_help pay_out ask_for_help pay_out",
     ),
     "finders": (
         "lose_wristband ask_for_help",
@@ -57,8 +59,8 @@ THEMES: Final = {
     ),
 }
 """Episodes of `Evening` actions. Each seed leaves out some themes, and draws every step's device, amount and mishap."""
-MARKS: Final = {"!": Mishap(Tear.AFTER, Reaction.CANCEL), "?": Mishap(None, Reaction.CANCEL)}
-"""A suffix makes the guest leave before the write is read back, or before the online check is answered."""
+MARKS: Final = {"!": Mishap(Tear.AFTER, cancels=True), "?": Mishap(cancels=True), "/": Mishap(disconnects=True)}
+"""Suffixes that fix a step's mishap."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +101,9 @@ def draw_history(seed: int) -> History:
 
 
 def _draw_step(rng: random.Random, action: str, guest: int, mishaps: float) -> Step:
-    mishap = Mishap(rng.choice((*Tear, None)), rng.choice(list(Reaction))) if rng.random() < mishaps else NO_MISHAP
+    mishap = NO_MISHAP
+    if rng.random() < mishaps:
+        mishap = Mishap(rng.choice((*Tear, None)), rng.random() < 0.6, rng.random() < 0.3, rng.random() < 0.3)
     if action[-1] in MARKS:
         action, mishap = action[:-1], MARKS[action[-1]]
     return Step(action, guest, rng.randrange(12), rng.randrange(12), rng.choice(AMOUNTS), mishap)

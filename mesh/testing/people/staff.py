@@ -17,6 +17,7 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
+from mesh.shell.office.approvals import find_open_approvals
 from mesh.shell.office.device_history import read_history
 from mesh.testing.people.counter import NO_MISHAP, Counters, Mishap, Person
 from mesh.testing.people.station import Station, complete
@@ -64,7 +65,8 @@ class Staff:
         """Settle any dispute, and bring all the guest's money onto wristbands that work."""
         for band in list(person.guest.wristbands):
             if remedy is not Remedy.TILL:
-                self.decide(person.guest, band, remedy)
+                self._release_approvals(person.guest, band)
+                self.decide(person, band, remedy)
             chip = next((chip for chip in person.chips if chip.wristband is band), None)
             screen = None if chip is None else self._counters.look(till, person, chip)
             if chip is not None and isinstance(screen, Balance):
@@ -115,32 +117,47 @@ class Staff:
         sources = self._cases(), self._venue.ledger.cases()
         return all(any(case.card == card for case in find_cases(source)) for source in sources)
 
-    def decide(self, guest: Guest, band: Wristband, remedy: Remedy) -> None:
+    def _release_approvals(self, guest: Guest, band: Wristband) -> None:
+        """Run `venue release`, unless the staff of a reader that was approved report a tap that the office lacks."""
+        office, card = self._venue.office, self._counters.cards[band]
+        if card not in office.cards.cards():
+            return
+        found = find_open_approvals(office.views, wristband_number(card))
+        unreported = {tap.device for tap in guest.taps if not self._venue.knowledge.knows(office.name, tap.moment)}
+        if found and not any(one.device_name in unreported for one in found):
+            self._story.append(f"Office runs 'venue release {band.name}'")
+            self._venue.publish(Kind.APPROVAL_RELEASE, *(one.approval.encode_release() for one in found))
+            self._venue.sync()
+
+    def decide(self, person: Person, band: Wristband, remedy: Remedy) -> None:
         """Run `cases resolve` for each case of a wristband."""
         card = self._counters.cards[band]
         for case_id in [case.id for case in cases_of(self._cases(), card)]:
-            source, config = self._cases(), self._venue.office.views.venue.document()
-            case = next((case for case in cases_of(source, card) if case.id == case_id), None)
-            if case is None or config is None:
-                continue
-            action = CaseAction[remedy.name]
-            kept = None if remedy is Remedy.WRITE_OFF else self._guests_branch(case)
-            if kept is None and remedy is not Remedy.WRITE_OFF:
-                continue
-            told = f"cases resolve {band.name} {remedy.name.lower()}" + (
-                f" --keep '{kept.taps[0].device}'" if kept else ""
-            )
-            try:
-                draft = draft_decision(source, case, action, kept, config)
-            except LocalError as error:
-                self._story.append(f"  Office refuses '{told}': {error}")
-                continue
-            if draft.is_new:
-                band.is_disputed |= kept is not None
-                self._story.append(f"Office runs '{told}'")
-                self._sign(Kind.CASE_DECISION, draft.decision.encode(), guest)
+            for case in [case for case in cases_of(self._cases(), card) if case.id == case_id]:
+                self._resolve(person, band, case, remedy)
 
-    def _guests_branch(self, case: DoubleSpendCase) -> Branch | None:
+    def _resolve(self, person: Person, band: Wristband, case: DoubleSpendCase, remedy: Remedy) -> None:
+        action, kept = CaseAction[remedy.name], None
+        if remedy is not Remedy.WRITE_OFF:
+            if (kept := self._guests_branch(person, case)) is None:
+                return
+            if kept.is_reissue and sum(branch.is_reissue for branch in case.branches) > 1:
+                action = CaseAction.UNBLOCK
+        told = f"cases resolve {band.name} {action.name.lower()}"
+        told += "" if kept is None else f" --keep '{kept.taps[0].device}'"
+        config = self._venue.office.views.venue.document()
+        assert config is not None
+        try:
+            draft = draft_decision(self._cases(), case, action, kept, config)
+        except LocalError as error:
+            self._story.append(f"  Office refuses '{told}': {error}")
+            return
+        if draft.is_new:
+            band.is_disputed |= kept is not None
+            self._story.append(f"Office runs '{told}'")
+            self._sign(Kind.CASE_DECISION, draft.decision.encode(), person.guest)
+
+    def _guests_branch(self, person: Person, case: DoubleSpendCase) -> Branch | None:
         own = [branch for branch in case.branches if self._is_guests(branch.taps[0].transaction.tap_id)]
         return min(own, key=lambda branch: branch.is_reissue, default=None)
 
