@@ -87,7 +87,7 @@ class Counters:
         """Enter an order and present a wristband. Return the last screen that the guest saw."""
         if any(intent.card == self.cards[chip.wristband] for intent in station.checkout.machine.torn_intents):
             self.look(station, person, chip)
-        nonce, notes = self._rng.randbytes(NONCE_BYTES), []
+        nonce, notes = self._rng.randbytes(NONCE_BYTES), list[str]()
         if isinstance(order, NewOrder):
             basket = new_basket(order.operation, order.amount_minor, nonce, 0, about=order.about, card=order.card)
             station.enter(events.Arm(basket))

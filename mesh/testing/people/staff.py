@@ -49,7 +49,7 @@ class Remedy(Enum):
 @cache
 def printed_exposure(layout: Layout, wristbands: int) -> int:
     """Return what `tapmesh exposure` prints for so many copied wristbands, without reimbursements."""
-    options = f"--zone main={layout.tills + layout.bars} --wristbands {wristbands} --json"
+    options = f"--zone main={layout.tills + layout.bars} --tills {layout.tills} --wristbands {wristbands} --json"
     limits = f"--per-tap-cap {PER_TAP_CAP // 100} --ceiling {layout.ceiling // 100}"
     result = CliRunner().invoke(exposure, f"{options} {limits}", catch_exceptions=False)
     return int(json.loads(result.stdout)["exposure_minor"])
