@@ -90,7 +90,7 @@ class ClonedWristband:
 
     def decide(self, action, tap, *, by=None, without=(), **changes):
         decision = replace(self.draft(action, tap, without=without).decision, **changes)
-        (by or self.office).append(Kind.CASE_DECISION, decision.encode())
+        (by or self.office).append(decision.kind, decision.encode())
 
     def reimburse(self, tap, amount_minor):
         consumed = record_hash(tap.witness[:RECORD_BYTES])[:16]

@@ -22,10 +22,10 @@ from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.reissues import ReissueTracker
 from gateway.settlement.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import Transaction
-from mesh.views.wristbands.account import WristbandAccount
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
 from mesh.views.wristbands.missing_writes import record_consumed
-from mesh.views.wristbands.reimbursements import ReimbursementClaim, claims_under
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -134,13 +134,18 @@ class WristbandAccounts:
         transactions = self._transactions(wristband)
         return transactions, self._compute_postings(wristband, transactions)
 
+    def disputed(self) -> list[bytes]:
+        """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
+        with_gaps = self._rows.unexplained_cards(BLANK, MOVED_AWAY, ENTRY_SEQ_MAX)
+        return sorted({*self._rows.irregular_cards(), *self._ingest.claims, *with_gaps})
+
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
         """Return the reimbursement claims and managers' decisions, sorted by wristband."""
         return sorted(self._ingest.claims.items())
 
     def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
         ingest, rules = self._ingest, self._logs.rules_version()
-        claims = claims_under(rules, ingest.claims.get(wristband, ()))
+        claims = ingest.claims.get(wristband, ())
         return ledger.compute_postings(
             transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, rules
         )

@@ -9,7 +9,6 @@ from gateway.settlement.logs import LedgerLogs
 from gateway.settlement.rows import LedgerRows
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.wristbands.account import WristbandAccount
 
 
@@ -20,7 +19,10 @@ class LedgerCases:
         self._geneses = {log.number: log.genesis for log in logs.by_id.values()}
 
     def disputed_wristbands(self) -> Iterable[bytes]:
-        return self._rows.prefetch_taps(self._rows.cards_in_conflict(ENTRY_SEQ_MAX))
+        return self._rows.prefetch_taps(self._accounts.disputed())
+
+    def wristbands(self) -> Iterable[bytes]:
+        return {card for log in self._geneses for card in self._rows.cards_of_log(log, 0)}
 
     def account(self, card: bytes) -> WristbandAccount:
         return self._accounts.account(card)

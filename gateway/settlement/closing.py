@@ -16,7 +16,7 @@ from mesh.entries.tap_validation import validate_taps
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
-from mesh.views.wristbands.losses import LossAccount, explain_losses
+from mesh.views.wristbands.losses import LossReason, explain_losses
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
@@ -45,7 +45,7 @@ def list_losses(rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs)
         for loss in explain_losses(
             postings.account, in_suspense, lambda log: logs.contexts[log].is_revoked, has_gaps=postings.has_holes
         ):
-            if loss.account is not LossAccount.BORNE_BY_VENUE:  # `list_reimbursements` has more detail.
+            if loss.reason is not LossReason.REIMBURSEMENT:  # `list_reimbursements` has more detail.
                 devices = tuple(sorted({names[log] for log in loss.logs}))
                 losses.append(PostedLoss(loss.account, loss.reason, loss.amount_minor, wristband, devices))
     return sorted(losses, key=lambda loss: (-abs(loss.amount_minor), astuple(loss)))
@@ -57,12 +57,11 @@ def list_reimbursements(
     """Return the reimbursements paid to owners of cloned wristbands, sorted by wristband."""
     names = {log.number: log.certificate.name for log in logs.by_id.values()}
     reimbursements = []
-    claims = dict(accounts.claims())
-    for wristband in rows.prefetch_taps(claims):
-        account, consumed = accounts.account(wristband), {claim.entry_id: claim.consumed for claim in claims[wristband]}
-        for paid in sorted(account.borne):
-            purchase_key = (consumed[paid.entry_id], paid.tap_id)
-            purchase = next(tx for tx in account.counted if (tx.consumed, tx.tap_id) == purchase_key)
+    for wristband in rows.prefetch_taps(dict(accounts.claims())):
+        account = accounts.account(wristband)
+        for paid in sorted(paid for paid in account.borne if not paid.is_top_up):
+            named = (tx for tx in account.history if tx.tap_id == paid.tap_id)
+            purchase = min(named, key=lambda tx: tx.consumed != paid.consumed)
             till, bar = logs.contexts[paid.log].log_id, names[purchase.log]
             reimbursements.append(
                 PostedReimbursement(

@@ -29,7 +29,6 @@ from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, spli
 from mesh.core.codec import decode_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
-from mesh.core.kinds import Kind
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.tap_body import AbortBody, decode_abort
@@ -37,7 +36,8 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
-from mesh.views.wristbands.reimbursements import ReimbursementClaim
+from mesh.views.wristbands.account import ReimbursementClaim
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 
 # These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
 TOO_MANY_CHECKS: Final = f"its log asked more than {CHECKS_PER_LOG_MAX} questions; this one is not answered"
@@ -80,7 +80,7 @@ class LedgerIngest:
 
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
         """
-        for log, entry in self._logs.manager_entries({Kind.CASE_DECISION}):
+        for log, entry in self._logs.manager_entries(MANAGER_CLAIM_KINDS):
             decision = entry.seq, entry.id, entry.kind, entry.body
             for wristband, claim in classify_entries(log, [decision], self._root).claims:
                 self._add_claim(wristband, claim)
@@ -230,7 +230,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
-            self.dirty.update(card for card, claims in self.claims.items() if any(claim.decision for claim in claims))
+            self.dirty.update(self.claims)
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:
@@ -257,7 +257,7 @@ class LedgerIngest:
 
     def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if not claim.decision:
-            self._rows.keep(ClaimRow(wristband, *claim[:-1]))
+            self._rows.keep(ClaimRow(wristband, *claim[:-2]))
         self.claims[wristband].append(claim)
         self.dirty.add(wristband)
 

@@ -11,7 +11,7 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 | payout | card liability | top-up cash |
 | reissue, on the new wristband | moved | card liability |
 | reissue, on the replaced wristband | card liability | moved |
-| reimbursement of a clone's purchases | borne by venue | card liability |
+| reimbursement, credit for a missing top-up | borne by venue | card liability |
 | overdraft with a complete history | loss | card liability |
 | overdraft while entries are missing | suspense | card liability |
 
@@ -33,16 +33,17 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
-from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
+from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.tap_body import ABOUT_BYTES, AbortBody
 from mesh.entries.tap_validation import LogAuthor, abort_applies
-from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import NO_PARENT, decode_record
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
+from mesh.views.wristbands.accounting import apply_rules
+from mesh.views.wristbands.history import RecordRead
 from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps
-from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
-from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
 
 
 class Account(IntEnum):
@@ -145,11 +146,12 @@ class WristbandPostings:
     @property
     def is_plain(self) -> bool:
         """True if running sums can represent the lines: no invalid tap, double spend or reimbursement."""
-        return not (self.account.uncounted or self.account.conflicts or self.account.borne)
+        return not (self.account.uncounted or self.conflicts or self.account.borne)
 
     @property
     def conflicts(self) -> tuple[ConflictBranches, ...]:
-        return self.account.conflicts
+        """The double spends between valid taps. Only these are stored, since incremental posting sees no others."""
+        return find_conflicts(self.account.counted) if self.account.conflicts else ()
 
 
 def compute_postings(
@@ -166,17 +168,23 @@ def compute_postings(
     """
     aborted = {tx for tx in transactions if is_aborted(tx.tap_id, tx, aborts, logs)}
     untrusted = {tx for tx in transactions if logs[tx.log].is_contested(tx.seq, tx.entry_id)}
-    account = compute_account(transactions, {tx.entry_id for tx in aborted | untrusted})
-    if rules >= RULES_CORROBORATION:
-        account = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
     valid_claims = [
         claim
         for claim in claims
         if not logs[claim.log].is_contested(claim.seq, claim.entry_id)
         and not is_aborted(claim.entry_id, claim, aborts, logs)
     ]
-    if valid_claims:
-        account = apply_reimbursements(account, valid_claims)
+
+    def read(tx: Transaction) -> RecordRead:
+        if tx.consumed == BLANK and not tx.is_stand_in:
+            return RecordRead(0, NO_PARENT)
+        record = decode_record(consumed_record(tx))
+        return RecordRead(record.seq, record.parent)
+
+    invalid_ids = {tx.entry_id for tx in aborted | untrusted}
+    account = apply_rules(
+        rules, transactions, invalid_ids, valid_claims, is_revoked=lambda log: logs[log].is_revoked, read=read
+    )
     lines: PostingLines = {}
     for reimbursement in account.borne:
         lines[reimbursement.entry_id, Account.BORNE_BY_VENUE] = reimbursement.amount_minor

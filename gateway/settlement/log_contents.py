@@ -16,7 +16,6 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.online_check import CheckRequest, CheckResponse, decode_check_response
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.approval_release import APPROVAL_RELEASE
-from mesh.entries.case_decision import CASE_DECISION
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.table import DEFINITIONS
 from mesh.entries.tap_body import AbortBody, decode_taps
@@ -25,7 +24,8 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError
 from mesh.views.lists.stock import StockMovement, stock_movements
-from mesh.views.wristbands.reimbursements import ReimbursementClaim, decision_claim
+from mesh.views.wristbands.account import ReimbursementClaim
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, decision_claim
 
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
@@ -70,10 +70,10 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
     for seq, entry_id, kind, body in entries:
         if kind == Kind.TAP and log.lane is Lane.MONEY:
             taps.append((seq, entry_id, body))
-        elif kind == Kind.CASE_DECISION:
+        elif kind in MANAGER_CLAIM_KINDS:
             # An invalid one is not quarantined: that would change the audit of a ledger that an older version posted.
             with suppress(InvalidEntry):
-                decision = CASE_DECISION.read_valid(body, log.genesis, root)
+                decision = DEFINITIONS[kind].read_valid(body, log.genesis, root)
                 claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], log.number, seq)
                 contents.claims.append((decision.card, claim))
         elif kind == Kind.APPROVAL_RELEASE:

@@ -24,8 +24,9 @@ from typing import Final, NamedTuple
 
 from gateway.settlement import ledger
 from mesh.core.kinds import Operation
+from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
-from mesh.views.wristbands.reimbursements import ReimbursementClaim
+from mesh.views.wristbands.account import ReimbursementClaim
 
 POSTING_ID_BYTES: Final = 16
 LOSS: Final = 0x100
@@ -229,8 +230,8 @@ def _trust_revision(history: WristbandHistory, entry: Transaction | Reimbursemen
 def _wristband_revision(history: WristbandHistory) -> int:
     consumed = {tx.consumed for tx in history.facts}
     aborts = (abort for record in consumed for abort in history.aborts.of_record.get(record, ()))
-    # The rules version affects only managers' decisions, and entries signed by revoked devices.
-    is_decided = any(claim.decision for claim in history.claims)
+    # The rules version affects only claims, and entries signed by revoked devices. Tills' claims changed in version 4.
+    is_decided = any(claim.decision or history.rules >= RULES_ACCOUNTS for claim in history.claims)
     rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules

@@ -5,29 +5,41 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 import trio
 from click.core import ParameterSource
 
 from mesh.commands import cases_text
-from mesh.commands.cases_json import cases_document, proof_fields, recorded_fields
+from mesh.commands.cases_json import (
+    Fields,
+    cases_document,
+    history_document,
+    proof_fields,
+    recorded_fields,
+    top_up_credit_fields,
+)
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import network_options, print_registry_update, publishing_advice, sync_with_devices
+from mesh.commands.publish import (
+    Publication,
+    network_options,
+    print_registry_update,
+    publishing_advice,
+    sync_with_devices,
+)
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.cases import record_decision
+from mesh.shell.office.cases import record_decision, record_top_up_credit
 from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
-from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case
+from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
@@ -99,6 +111,20 @@ def show(name: str, place: Path | None, directory: Path | None, venue: Path | No
 
 
 @cases.command()
+@click.argument("number", metavar="WRISTBAND")
+@_source_options
+@_JSON
+def history(number: str, place: Path | None, directory: Path | None, venue: Path | None, *, as_json: bool) -> None:
+    """List the taps of any wristband, with the names that 'cases resolve --from' takes."""
+    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
+        document = history_document(source, select_wristband(source, number))
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.history_lines(document))
+
+
+@cases.command()
 @click.argument("name", metavar="CASE")
 @_source_options
 @click.option("--out", type=FILE, help="Output file; must not exist yet [default: case-ID.cbor].")
@@ -149,6 +175,8 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 @click.argument("action", type=click.Choice(list(_ACTIONS), case_sensitive=False))
 @venue_option
 @click.option("--keep", metavar="BRANCH", help="The guest's own branch: its name in 'cases show', or its first bar.")
+@click.option("--from", "first", metavar="TAP", help="The first tap that was not the guest's: see 'cases history'.")
+@click.option("--to", "last", metavar="TAP", help="The last such tap, if the guest got the wristband back.")
 @network_options
 @_JSON
 def resolve(
@@ -156,11 +184,11 @@ def resolve(
     action: str,
     venue: Path,
     keep: str | None,
-    peers: tuple[Endpoint, ...],
-    interface: str | None,
+    first: str | None,
+    last: str | None,
     *,
-    mdns: bool,
     as_json: bool,
+    **network: Any,
 ) -> None:
     """Sign a manager's decision about a case, and publish it.
 
@@ -175,27 +203,84 @@ def resolve(
     write-off  Nothing is credited, and the wristband stays blocked.
                An overdraft remains the venue's loss.
 
+    A wristband needs no double spend to be credited: --from names the first tap by a finder, or by a copy that paid
+    before the guest did. --keep may name the guest's last tap, or its bar, instead.
+
     \b
     Examples:
       tapmesh cases resolve 3f9a-77c2 unblock --keep 'Bar A' --venue ./event
       tapmesh cases resolve 3f9a-77c2 credit --keep 5d1e90 --venue ./event
+      tapmesh cases resolve 3f9a-77c2 credit --from 25046c --venue ./event
       tapmesh cases resolve 3f9a-77c2 write-off --venue ./event
     """
     with exit_on_error():
-        if keep is not None and action == "write-off":
-            raise LocalError("a write-off keeps no branch: leave out --keep. Nothing was changed")
-        sync = partial(sync_with_devices, venue, peers, interface, mdns=mdns, quiet=True)
-        click.echo("Fetching new entries from the devices.", err=True)
-        publication = sync()
-        print_registry_update(publication.recovery)
-        is_informed = bool(publication.reached)
-        recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep))
+        if action == "write-off" and (keep, first) != (None, None):
+            raise LocalError("a write-off keeps no branch: leave out --keep and --from. Nothing was changed")
+        if last is not None and first is None:
+            raise LocalError("--to needs --from. Nothing was changed")
+        sync = partial(sync_with_devices, venue, **network, quiet=True)
+        publication = _fetch(sync)
+        recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
         if not as_json:
-            echo_lines(cases_text.decision_lines(recorded, is_informed=is_informed))
-        if is_informed and recorded.draft.is_new:
+            echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
+        if publication.reached and recorded.draft.is_new:
             publication = sync()
-    if as_json:
-        print_json(recorded_fields(recorded, publication.reached))
+    _report(venue, publication, recorded_fields(recorded, publication.reached) if as_json else None)
+
+
+@cases.command("credit-top-up")
+@click.argument("number", metavar="WRISTBAND")
+@click.argument("amount")
+@click.option("--till", required=True, metavar="NAME", help="The retired or revoked till that took the money.")
+@click.option(
+    "--count",
+    type=click.IntRange(min=0),
+    default=1,
+    show_default=True,
+    help="The number of such top-ups that are missing; 0 withdraws the credit.",
+)
+@venue_option
+@network_options
+@_JSON
+def credit_top_up(
+    number: str,
+    amount: str,
+    till: str,
+    count: int,
+    venue: Path,
+    *,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Credit a top-up whose entry was lost with its till, or is after a revocation's cutoff.
+
+    Repeating the command credits nothing more. If the entry arrives or is trusted again, it replaces the credit.
+
+    \b
+    Example:
+      tapmesh cases credit-top-up 3f9a-77c2 50.00 --till Entrance --venue ./event
+    """
+    with exit_on_error():
+        sync = partial(sync_with_devices, venue, **network, quiet=True)
+        publication = _fetch(sync)
+        recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
+        if not as_json:
+            echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
+        if publication.reached and recorded.is_new:
+            publication = sync()
+    _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
+
+
+def _fetch(sync: Callable[[], Publication]) -> Publication:
+    click.echo("Fetching new entries from the devices.", err=True)
+    publication = sync()
+    print_registry_update(publication.recovery)
+    return publication
+
+
+def _report(venue: Path, publication: Publication, document: Fields | None) -> None:
+    if document is not None:
+        print_json(document)
     elif publication.reached:
         echo_lines([publication.summary, *publication.warnings])
     else:

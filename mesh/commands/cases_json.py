@@ -8,20 +8,64 @@ from typing import Any, TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.entries.transaction import Transaction
-from mesh.shell.office.cases import RecordedDecision
-from mesh.views.wristbands.cases import Branch, BranchTap, CaseSource, DoubleSpendCase, branch_name, case_id, read_entry
+from mesh.shell.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.views.wristbands.account import Basis, WristbandAccount
+from mesh.views.wristbands.cases import (
+    Branch,
+    BranchTap,
+    CaseSource,
+    DoubleSpendCase,
+    branch_name,
+    case_id,
+    cases_of,
+    read_entry,
+)
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.other_hands import list_taps
 
 Fields: TypeAlias = dict[str, Any]
 
 
 def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fields:
+    return {**_currency_fields(source), "cases": [_case_fields(source, case) for case in cases]}
+
+
+def history_document(source: CaseSource, card: bytes) -> Fields:
+    account = source.account(card)
+    return {
+        **_currency_fields(source),
+        **_account_fields(card, account),
+        "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
+        "cases": [case.id for case in cases_of(source, card)],
+        "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
+    }
+
+
+def top_up_credit_fields(recorded: RecordedTopUpCredit, reached: Sequence[str]) -> Fields:
+    return {
+        **_account_fields(recorded.card, recorded.account),
+        "till": recorded.till,
+        "is_new": recorded.is_new,
+        "reached": list(reached),
+        "outdated_devices": list(recorded.outdated_devices),
+    }
+
+
+def _currency_fields(source: CaseSource) -> Fields:
     config = source.document()
     return {
         "currency": None if config is None else config.currency.code,
         "exponent": None if config is None else config.currency.exponent,
-        "cases": [_case_fields(source, case) for case in cases],
+    }
+
+
+def _account_fields(card: bytes, account: WristbandAccount) -> Fields:
+    return {
+        "wristband": wristband_number(card),
+        "card": card.hex(),
+        "balance_minor": account.balance_minor,
+        "credited_top_ups_minor": sum(credit.amount_minor for credit in account.borne if credit.is_top_up),
     }
 
 
@@ -34,8 +78,9 @@ def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
         "is_blocked": case.is_blocked,
         "is_replaced": case.is_replaced,
         "resolution": None if case.resolution is None else case.resolution.value,
+        "is_voided": case.conflict.basis is Basis.VOIDED,
         "decision": _decision_fields(source, case),
-        "branches": [_branch_fields(branch) for branch in case.branches],
+        "branches": [_branch_fields(branch, case.account) for branch in case.branches],
     }
 
 
@@ -61,16 +106,25 @@ def _decision_fields(source: CaseSource, case: DoubleSpendCase) -> Fields | None
     }
 
 
-def _branch_fields(branch: Branch) -> Fields:
-    return {"name": branch.name, "spent_minor": branch.spent_minor, "taps": [_branch_tap(tap) for tap in branch.taps]}
+def _branch_fields(branch: Branch, account: WristbandAccount) -> Fields:
+    taps = [tap_fields(tap, account) for tap in branch.taps]
+    return {"name": branch.name, "spent_minor": branch.spent_minor, "taps": taps}
 
 
-def _branch_tap(tap: BranchTap) -> Fields:
-    balance_minor = None if (record := tap.record) is None else record.balance
-    return {**_tap_fields(tap.transaction, tap.genesis.certificate, tap.entry), "balance_minor": balance_minor}
+def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
+    transaction = tap.transaction
+    fields = _entry_fields(transaction, tap.genesis.certificate, tap.entry)
+    return {
+        "name": branch_name(transaction.written),
+        **fields,
+        **({"operation": "none", "amount_minor": 0} if transaction.is_stand_in else {}),
+        "balance_minor": None if (record := tap.record) is None else record.balance,
+        "is_valid": transaction.is_posted,
+        "is_disputed": transaction.written in account.disputed,
+    }
 
 
-def _tap_fields(transaction: Transaction, device: DeviceCertificate, entry: Entry | None) -> Fields:
+def _entry_fields(transaction: Transaction, device: DeviceCertificate, entry: Entry | None) -> Fields:
     return {
         "device": device.name,
         "serial": str(device.serial),
@@ -101,7 +155,7 @@ def recorded_fields(recorded: RecordedDecision, reached: Sequence[str]) -> Field
 
 def proof_fields(proof: DoubleSpendProof) -> Fields:
     taps = [
-        {"branch": branch_name(signed.tap.fact.written), **_tap_fields(signed.tap.fact, signed.device, signed.entry)}
+        {"branch": branch_name(signed.tap.fact.written), **_entry_fields(signed.tap.fact, signed.device, signed.entry)}
         for signed in sorted(proof.taps, key=lambda signed: signed.entry.time_ms)
     ]
     return {**_identity_fields(proof.card, proof.consumed), "taps": taps}

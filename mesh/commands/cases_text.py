@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import zip_longest
 from typing import Final, TypeAlias
 
-from mesh.commands.cases_json import Fields
+from mesh.commands.cases_json import Fields, tap_fields
 from mesh.commands.inspection import format_time
 from mesh.core.currency import Currency
 from mesh.entries.case_decision import CaseAction
-from mesh.shell.office.cases import RecordedDecision
+from mesh.shell.office.cases import RecordedDecision, RecordedTopUpCredit
 from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.views.wristbands.number import wristband_number
 
@@ -18,6 +18,7 @@ _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3
 _LATER_TAPS_SHOWN_MAX: Final = 10
 _ID_DIGITS: Final = 16
+_NOT_INFORMED: Final = "No device was reached, so this is based on the entries that the office already held."
 _PAST_TENSE: Final = {"unblock": "Unblocked", "credit": "Credited", "write_off": "Written off"}
 
 
@@ -49,6 +50,33 @@ def show_lines(document: Fields) -> Iterator[str]:
             yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
         yield ""
         yield from _status_lines(case)
+
+
+def history_lines(history: Fields) -> Iterator[str]:
+    money, number = _money_format(history), history["wristband"]
+    yield f"Wristband {number} has {money(history['balance_minor'])} in its account."
+    for key, credit in (("reimbursed_minor", "reimbursements"), ("credited_top_ups_minor", "missing top-ups")):
+        if history[key]:
+            yield f"That includes {money(history[key])} credited for {credit}."
+    rows = [
+        (
+            tap["name"],
+            _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"),
+            tap["device"],
+            _amount(tap, money),
+            "" if tap["balance_minor"] is None else money(tap["balance_minor"]),
+            "disputed" if tap["is_disputed"] else "",
+        )
+        for tap in history["taps"]
+    ]
+    yield ""
+    yield from _table([("TAP", "TIME", "BAR", "AMOUNT", "BALANCE WRITTEN", ""), *rows])
+    yield ""
+    if history["cases"]:
+        yield f"Cases: {', '.join(history['cases'])}. For details: tapmesh cases show {number}"
+    yield "To credit purchases that were not the guest's, or a missing top-up, run at the office:"
+    yield f"  tapmesh cases resolve {number} credit --from TAP --venue DIR"
+    yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME --venue DIR"
 
 
 def _branch_table(branches: Sequence[Fields], money: _Money) -> Iterator[str]:
@@ -91,6 +119,8 @@ def _status_lines(case: Fields) -> Iterator[str]:
         within = f" with case {decision['case']}" if decision["case"] != case["id"] else ""
         when = _time(decision["time_ms"], "%Y-%m-%d %H:%M")
         yield f"{_PAST_TENSE[decision['action']]}{within} by {decision['manager']} at {when}{kept}."
+    if case["is_voided"]:
+        yield "The disputed taps are no longer valid, so the account does not pay them and needs no credit."
     if case["resolution"] == "reimbursed":
         yield "A till has reimbursed the guest."
     elif case["resolution"] is None:
@@ -99,6 +129,7 @@ def _status_lines(case: Fields) -> Iterator[str]:
         yield "Ask the guest which branch is theirs. Then, at the office, run one of:"
         for action in ("unblock --keep BRANCH", "credit --keep BRANCH", "write-off"):
             yield f"  tapmesh cases resolve {case['id']} {action} --venue DIR"
+        yield f"If only part of a branch is the guest's, see: tapmesh cases history {case['wristband']}"
 
 
 def proof_lines(proof: Fields) -> Iterator[str]:
@@ -117,12 +148,17 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
     """Describe a decision and its effect. `is_informed` is True if the office synced before deciding."""
     before, case, draft, money = recorded.before, recorded.after, recorded.draft, recorded.currency.format
     if not is_informed:
-        yield "No device was reached, so this is based on the entries that the office already held."
+        yield _NOT_INFORMED
     action, kept = draft.decision.action, branch_name(draft.decision.kept)
     if not draft.is_new:
         yield "This decision was already in effect, so nothing changed."
     keeping = "" if action is CaseAction.WRITE_OFF else f", keeping branch {kept}"
     yield f"{_PAST_TENSE[action.name.lower()]} case {case.id}{keeping}."
+    taps = (tap for branch in case.branches for tap in branch.taps if tap.transaction.is_posted)
+    disputed = [tap for tap in taps if tap.transaction.written in draft.decision.disputed]
+    if disputed and action is not CaseAction.WRITE_OFF:
+        yield "Not the guest's:"
+        yield from (f"  {line}" for line in _later_taps([tap_fields(tap, case.account) for tap in disputed], money))
     change = (
         f" (before: {money(before.credited_minor)})" if before.credited_minor not in {0, case.credited_minor} else ""
     )
@@ -133,8 +169,26 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
             "--copy-cap' and repeat this command."
         )
     yield _next_step(case, action, money)
-    if recorded.outdated_devices:
-        yield f"WARNING: these devices ignore decisions until they are updated: {', '.join(recorded.outdated_devices)}"
+    yield from _outdated_lines(recorded.outdated_devices)
+
+
+def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> Iterator[str]:
+    money, number, account = recorded.currency.format, wristband_number(recorded.card), recorded.account
+    if not is_informed:
+        yield _NOT_INFORMED
+    if not recorded.is_new:
+        yield "This credit was already in effect, so nothing changed. For several top-ups of one amount, use --count."
+    credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+    yield f"Wristband {number} is credited {money(credited_minor)} in all for missing top-ups."
+    yield f"Its account has {money(account.balance_minor)}. If {recorded.till}'s entry arrives, it replaces the credit."
+    if account.balance_minor > 0:
+        yield f"If the wristband is lost, replaced or declined, 'reissue {number}' at a till moves that balance."
+    yield from _outdated_lines(recorded.outdated_devices)
+
+
+def _outdated_lines(devices: Sequence[str]) -> Iterator[str]:
+    if devices:
+        yield f"WARNING: these devices may ignore decisions until they are updated: {', '.join(devices)}"
 
 
 def _next_step(case: DoubleSpendCase, action: CaseAction, money: _Money) -> str:
@@ -166,7 +220,10 @@ def _first_tap(branch: Fields) -> str:
 
 
 def _amount(tap: Fields, money: _Money) -> str:
-    return f"{tap['operation'].replace('_', '-')} {money(tap['amount_minor'])}"
+    if tap["operation"] == "none":
+        return "none after this entry"
+    amount = f"{tap['operation'].replace('_', '-')} {money(tap['amount_minor'])}"
+    return amount if tap.get("is_valid", True) else f"{amount} (not valid)"
 
 
 def _time(time_ms: int | None, pattern: str) -> str:

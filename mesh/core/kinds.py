@@ -75,7 +75,7 @@ class Kind(IntEnum):
     APPROVAL_RELEASE = 34
     """The statement of a manager, or of the device that asked, that an approval will not be used; control lane."""
     CASE_RULING = 38
-    """A CASE_DECISION that also names the disputed taps; control lane."""
+    """A CASE_DECISION that exempts the guest's own taps on a disputed branch; control lane."""
     TOP_UP_CREDIT = 39
     """A manager's credit for top-ups whose entries are lost or untrusted; control lane."""
     CONFIRMATION = 41

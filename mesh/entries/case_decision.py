@@ -1,8 +1,9 @@
-"""CASE_DECISION: a manager's decision about a double spend (docs/spec/cases.md).
+"""CASE_DECISION and CASE_RULING: a manager's decision about a double spend (docs/spec/cases.md).
 
 ::
 
-    body = [card, consumed, number, action, kept, revived_taps, amount_minor, cap_minor, [seen, ...]]
+    CASE_DECISION body = [card, consumed, number, action, kept, revived_taps, amount_minor, cap_minor, [seen, ...]]
+    CASE_RULING body   = the same, followed by [own, ...]
 
 Taps are named by the hash prefix of the record that they wrote, because a duplicate entry can replace a tap's ids.
 :mod:`mesh.views.wristbands.decisions` defines the effect.
@@ -10,11 +11,12 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import Final
+from typing import Any, Final
 
-from mesh.core.codec import decode_array, encode
+from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.fields import is_bytes_of, is_int_in
@@ -53,14 +55,46 @@ class CaseDecision:
     seen: frozenset[bytes]
     """The taps on all other branches, as known to the manager."""
 
+    own: frozenset[bytes] = frozenset()
+    """Those of them that the guest made before losing the wristband, or after getting it back."""
+
+    @property
+    def disputed(self) -> frozenset[bytes]:
+        """The taps that were not the guest's. A write-off that names no branch disputes none."""
+        return self.seen - self.own - {self.consumed} if self.kept else frozenset()
+
+    @property
+    def kind(self) -> Kind:
+        """The older kind wherever it suffices, because older readers follow it too."""
+        return Kind.CASE_RULING if self.own else Kind.CASE_DECISION
+
     def encode(self) -> bytes:
-        ruling = (self.number, int(self.action), self.kept, self.revived_taps)
-        return encode([self.card, self.consumed, *ruling, self.amount_minor, self.cap_minor, sorted(self.seen)])
+        fields: list[Value] = [self.card, self.consumed, self.number, int(self.action), self.kept, self.revived_taps]
+        fields += [self.amount_minor, self.cap_minor, sorted(self.seen)]
+        return encode([*fields, sorted(self.own)] if self.own else fields)
 
 
 def decode_case_decision(body: bytes) -> CaseDecision:
     """Decode and validate a CASE_DECISION body, or raise :class:`BadCaseDecision` or another `PeerError`."""
+    return _parse_decision(decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX))
+
+
+def decode_case_ruling(body: bytes) -> CaseDecision:
+    """Decode and validate a CASE_RULING body, or raise :class:`BadCaseDecision` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [*fields, list(own)] if own:
+            decision = _parse_decision(fields)
+            if (
+                all(isinstance(tap, bytes) for tap in own)
+                and own == sorted(decision.seen.intersection(own))
+                and decision.kept
+            ):
+                return replace(decision, own=frozenset(own))
+    raise BadCaseDecision("a CASE_RULING body must be a decision that keeps a branch, and some of its taps in order")
+
+
+def _parse_decision(fields: Sequence[Any]) -> CaseDecision:
+    match fields:
         case [card, bytes(consumed), number, action, bytes(kept), revived, amount, cap, list(seen)] if (
             is_bytes_of(card, WRISTBAND_ID_BYTES)
             and {len(consumed), len(kept)} <= {0, HASH_PREFIX_BYTES}
@@ -95,9 +129,13 @@ def _show(decision: CaseDecision) -> dict[str, DisplayValue]:
         "amount_minor": decision.amount_minor,
         "cap_minor": decision.cap_minor,
         "seen": [tap.hex() for tap in sorted(decision.seen)],
+        **({"own": [tap.hex() for tap in sorted(decision.own)]} if decision.own else {}),
     }
 
 
 CASE_DECISION: Final = EntryDefinition(
     Kind.CASE_DECISION, Lane.CONTROL, lambda body, root: decode_case_decision(body), _show, frozenset({Role.MANAGER})
+)
+CASE_RULING: Final = EntryDefinition(
+    Kind.CASE_RULING, Lane.CONTROL, lambda body, root: decode_case_ruling(body), _show, frozenset({Role.MANAGER})
 )

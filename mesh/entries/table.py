@@ -14,7 +14,7 @@ from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.approval_release import APPROVAL_RELEASE
-from mesh.entries.case_decision import CASE_DECISION
+from mesh.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.confirmation import CONFIRMATION
 from mesh.entries.courier_pickup import CARRIED
@@ -35,14 +35,15 @@ from mesh.entries.stock import STOCK
 from mesh.entries.supplement import SUPPLEMENT
 from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
+from mesh.entries.top_up_credit import TOP_UP_CREDIT
 from mesh.entries.trust import FORK_PROOF, REVOCATION
 from mesh.errors import PeerError
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
-    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION),
     APPROVAL_RELEASE,
+    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION),
 )

@@ -20,6 +20,10 @@ CORRECTED: Final = 0x40 | Operation.REISSUE
 """Pseudo-operation for a reissue onto the same wristband, which rewrites its record and leaves its account
 unchanged.
 """
+UNPOSTED: Final = 0x100
+"""Flag in `operation` for a write that is part of a wristband's history but moves no money. It is never stored."""
+STAND_IN: Final = 0x200
+"""Further flag for a write without an entry. All fields but the two records are those of a neighbouring tap."""
 _OPERATION_MASK: Final = 0x3F
 
 
@@ -48,9 +52,24 @@ class Transaction(NamedTuple):
         """The change to the balance: positive for credits, negative for debits."""
         if self.operation in CREDITS:
             return self.amount_minor
-        return 0 if self.operation == CORRECTED else -self.amount_minor
+        return 0 if self.operation == CORRECTED or self.operation & UNPOSTED else -self.amount_minor
 
     @property
     def named_operation(self) -> Operation:
         """The operation in the signed entry: REISSUE for both pseudo-operations."""
         return Operation(self.operation & _OPERATION_MASK)
+
+    @property
+    def is_posted(self) -> bool:
+        return not self.operation & UNPOSTED
+
+    @property
+    def is_stand_in(self) -> bool:
+        return bool(self.operation & STAND_IN)
+
+    def as_unposted(self) -> Transaction:
+        return self._replace(operation=self.operation | UNPOSTED)
+
+    def as_stand_in(self, consumed: bytes, written: bytes) -> Transaction:
+        """Return a placeholder, at this tap's position, for a write without an entry."""
+        return self._replace(consumed=consumed, written=written, operation=self.operation | UNPOSTED | STAND_IN)

@@ -46,6 +46,7 @@ from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgements
 from mesh.views.settlement.online_checks import OnlineChecksView
 from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import TillTotalsView
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.published_proofs import PublishedProofsView
 from mesh.views.wristbands.view import InternPool, WristbandsView
 
@@ -192,6 +193,10 @@ def _fold_night(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
     views.closes.fold(kind, Signed(entry.log_id, entry.seq, entry.id, entry.time_ms, entry.body))
 
 
+def _fold_manager_claim(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
+    views.cards.fold_decision(*entry.with_roles, kind)
+
+
 def _fold_end(views: DeviceViews, entry: _ControlEntry) -> None:
     views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body)
     _fold_night(Kind.END, views, entry)
@@ -222,7 +227,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.CHECK_ANSWER: _fold_check_response,
     Kind.APPROVAL_RELEASE: lambda views, entry: views.approvals.fold_release(entry.author, entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
-    Kind.CASE_DECISION: lambda views, entry: views.cards.fold_decision(*entry.with_roles),
+    **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

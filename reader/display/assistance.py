@@ -130,7 +130,7 @@ def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes],
         return ""
     return _(
         "Entries that have not come here: {entries}. When they come, the same command moves the rest. If that device "
-        "is lost, a manager decides"
+        "is lost, a manager can credit a top-up or a disputed purchase: see 'tapmesh cases history'"
     ).format(entries=join("; ", entries))
 
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.entries.reimbursement import ReimbursementBody
+from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.errors import LocalError
@@ -14,8 +17,9 @@ from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
 from mesh.views.wristbands.account import Reimbursement, WristbandAccount
 from mesh.views.wristbands.decisions import covering_decisions
+from mesh.views.wristbands.disputes import disputable_taps
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.reimbursements import SpendBranch, cap_left_minor
+from mesh.views.wristbands.reimbursements import SpendBranch, cap_left_minor, credits_for, net_debit
 from mesh.views.wristbands.reissues import outgoing_reissues
 from reader.wristbands.statement import disputed_sides
 
@@ -36,9 +40,10 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
     if _is_credited_by_manager(device, card, side):
         return
     existing = _existing_reimbursement(account, side)
-    if existing is not None and existing.tap_id == side.taps[0].tap_id:
+    if existing is not None and any(tap.tap_id == existing.tap_id for tap in side.taps):
         return
-    amount_minor = min(side.took_minor, cap_left_minor(account, side.consumed, document.caps.copy_minor))
+    left_minor = cap_left_minor(account, side.consumed, document.caps.copy_minor)
+    amount_minor = min(_spent_minor(account, side, document.rules), left_minor)
     drafts: list[EntryDraft] = []
     if existing is not None:
         if outgoing_reissues(account) and amount_minor < existing.amount_minor:
@@ -56,18 +61,30 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
         await device.with_pen(lambda writer: writer.append_all(drafts))
 
 
+def _spent_minor(account: WristbandAccount, side: SpendBranch, rules: int) -> int:
+    if rules < RULES_ACCOUNTS:
+        return side.took_minor
+    return net_debit(disputable_taps(account, side.consumed, side.taps))
+
+
 def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     """Describe the wristband's reimbursements and any excess over the till's cap. Empty if there are none."""
     account = device.cards.account(card)
-    spent_minor = {side.taps[0].tap_id: side.took_minor for side in disputed_sides(device.cards, card)}
-    total_minor = sum(grant.amount_minor for grant in account.borne)
-    excess_minor = max(
-        0, sum(spent_minor.get(tap_id, 0) for tap_id in {grant.tap_id for grant in account.borne}) - total_minor
-    )
+    grants = [grant for grant in account.borne if not grant.is_top_up]
+    named = {(grant.consumed, grant.tap_id) for grant in grants}
+    sides = [
+        side
+        for side in disputed_sides(device.cards, card)
+        if any((side.consumed, tap.tap_id) in named for tap in side.taps)
+    ]
+    total_minor = sum(grant.amount_minor for grant in grants)
+    own = {record for signed in account.decisions for record in signed.body.own}
+    sides = [replace(side, taps=tuple(tap for tap in side.taps if tap.written not in own)) for side in sides]
+    excess_minor = max(0, sum(_spent_minor(account, side, account.rules) for side in sides) - total_minor)
     if not total_minor:
         return ""
     text = _("The venue reimburses {amount} of it, which a copy paid").format(amount=currency.format(total_minor))
-    excess = _("The copy paid {amount} more, above what a till may decide: ask a manager")
+    excess = _("The copy paid {amount} more, above the cap. A manager can raise it and credit the case")
     return join(". ", (text, excess.format(amount=currency.format(excess_minor)) if excess_minor else ""))
 
 
@@ -77,8 +94,8 @@ def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
         raise CannotReimburse(
             _(
                 "no double spend of wristband {number} is known here, so there is nothing to reimburse. 'reissue "
-                "{number}' moves what is left; about what the guest did not pay, a manager decides. Nothing was "
-                "changed"
+                "{number}' moves what is left; a manager can credit what the guest did not buy: see 'tapmesh "
+                "cases history {number}'. Nothing was changed"
             ).format(number=number)
         )
     if not side_number.isdecimal() or not 1 <= int(side_number) <= len(sides):
@@ -109,8 +126,7 @@ def _is_credited_by_manager(device: Device, card: bytes, side: SpendBranch) -> b
 def _existing_reimbursement(account: WristbandAccount, side: SpendBranch) -> Reimbursement | None:
     """Find a till's reimbursement for any side of the same double spend."""
     decided = {signed.entry_id for signed in account.decisions}
-    by_tills = (grant for grant in account.borne if grant.entry_id not in decided)
-    return next((grant for grant in by_tills if grant.consumed == side.consumed), None)
+    return next((grant for grant in credits_for(account, side.consumed) if grant.entry_id not in decided), None)
 
 
 def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDraft:

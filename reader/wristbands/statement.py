@@ -146,7 +146,8 @@ def side_lines(
         return ()
     logged = _logged_lines(wristbands, card, name_of)
     return tuple(
-        tuple(logged[transaction][1] for transaction in side.taps) for side in disputed_sides(wristbands, card)
+        tuple(logged[transaction][1] for transaction in side.taps if transaction.is_posted)
+        for side in disputed_sides(wristbands, card)
     )
 
 
@@ -154,7 +155,7 @@ def disputed_sides(wristbands: WristbandsView, card: bytes) -> list[SpendBranch]
     """Return the sides of a double spend in arrival order, so that the numbers shown to staff stay stable."""
     sides = spend_branches(wristbands.account(card))
     arrival = {transaction: number for number, (transaction, _) in enumerate(wristbands.taps(card))} if sides else {}
-    return sorted(sides, key=lambda side: arrival[side.taps[0]])
+    return sorted(sides, key=lambda side: arrival[next(tap for tap in side.taps if tap.is_posted)])
 
 
 def _shortfall(current: WristbandRecord, wristbands: WristbandsView, account: WristbandAccount) -> int:

@@ -74,7 +74,7 @@ from mesh.core.online_check import (
     sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
-from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision
+from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
@@ -85,6 +85,7 @@ from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.top_up_credit import TopUpCredit, decode_top_up_credit
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
@@ -300,6 +301,14 @@ PLAIN: Final = {
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
     "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
+    "case ruling": Target(
+        lambda data: decode_case_ruling(data).encode(), (replace(DECISION, own=DECISION.seen).encode(),), bytes_max=512
+    ),
+    "top-up credit": Target(
+        lambda data: decode_top_up_credit(data).encode(),
+        (TopUpCredit(bytes(8), b"till", 5000, 2, 1).encode(),),
+        bytes_max=64,
+    ),
     "confirmation": Target(
         lambda data: encode_confirmation(decode_confirmation(data)),
         (encode_confirmation({b"barA": [1, 2**63], b"barB": [7]}),),

@@ -55,11 +55,12 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
 from mesh.views.tables import Tables
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
 
 _Result = TypeVar("_Result")
-_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.CASE_DECISION})
+_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, *MANAGER_CLAIM_KINDS})
 
 
 class QuotaExhausted(LocalError):

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.case_decision import decode_case_decision
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import Transaction
@@ -18,6 +17,7 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.views.cutoff.history import DeviceHistory, HistoryEntry
 from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts
 
 
@@ -92,8 +92,8 @@ def wristbands_of(entry: HistoryEntry) -> list[bytes]:
                 return [decode_record(record[:RECORD_BYTES]).card for record in records]
             case Kind.BORNE:
                 return [decode_reimbursement(entry.body).card]
-            case Kind.CASE_DECISION:
-                return [decode_case_decision(entry.body).card]
+            case kind if kind in MANAGER_CLAIM_KINDS:
+                return [decode_manager_claim(kind, entry.body).card]
             case _:
                 pass
     return []

@@ -32,6 +32,9 @@ class HeldCases:
     def disputed_wristbands(self) -> Iterable[bytes]:
         return self._cards.conflict_candidates()
 
+    def wristbands(self) -> Iterable[bytes]:
+        return self._cards.cards()
+
     def account(self, card: bytes) -> WristbandAccount:
         return self._cards.account(card)
 

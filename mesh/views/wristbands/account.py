@@ -14,7 +14,7 @@ their order or on duplicates.
 * A reissue is two transactions: a credit on the new wristband, and a debit that consumes the old wristband's last known
   record, so any other use of that record is a conflict. A reissue onto the same wristband only rewrites its record.
 
-Reimbursements are added afterwards by :mod:`mesh.views.wristbands.reimbursements`.
+:mod:`mesh.views.wristbands.accounting` adds the rules of later versions, and reimbursements.
 """
 
 from __future__ import annotations
@@ -22,13 +22,26 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum
 from typing import Final, NamedTuple
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
 from mesh.entries.case_decision import CaseDecision
+from mesh.entries.rules import RULES_INITIAL
+from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 
 _VOID: Final = int(Operation.VOID)
+
+
+class Basis(Enum):
+    """The evidence for a fork."""
+
+    TAPS = "taps"
+    CLAIM = "claim"
+    """The valid taps show only the disputed branch, but a manager or a till has decided that it was a copy's."""
+    VOIDED = "voided"
+    """All disputed taps have become invalid since the decision. The fork is listed, but blocks nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +54,7 @@ class ConflictBranches:
     """The first transaction of each branch."""
     totals_minor: tuple[int, ...]
     """The sum of the debits along each branch."""
+    basis: Basis = Basis.TAPS
 
     @property
     def at_risk_minor(self) -> int:
@@ -49,7 +63,7 @@ class ConflictBranches:
 
 
 class Reimbursement(NamedTuple):
-    """A venue-funded credit for the purchases of a clone."""
+    """A venue-funded credit for the purchases of a clone or a finder, or for a missing top-up."""
 
     entry_id: bytes
     """First 16 bytes of the id of the till's or manager's entry."""
@@ -60,12 +74,36 @@ class Reimbursement(NamedTuple):
     amount_minor: int
     consumed: bytes = b""
     """Hash prefix of the double-spent record."""
+    is_top_up: bool = False
+    """True for a missing top-up, which has no `tap_id` or `consumed`, and is not subject to the cap."""
+
+
+class ReimbursementClaim(NamedTuple):
+    """A till's reimbursement or a manager's entry, and its position. `entry_id` is a 16-byte prefix."""
+
+    consumed: bytes
+    tap_id: bytes
+    amount_minor: int
+    entry_id: bytes
+    log: int
+    seq: int
+    decision: bytes = b""
+    """The valid body of a manager's entry, in which case `tap_id` is empty."""
+    kind: int = int(Kind.CASE_DECISION)
+    """The kind of that entry."""
 
 
 class SignedDecision(NamedTuple):
     """A manager's decision and its position. `entry_id` is a 16-byte prefix."""
 
     body: CaseDecision
+    entry_id: bytes
+    log: int
+    seq: int
+
+
+class SignedTopUpCredit(NamedTuple):
+    body: TopUpCredit
     entry_id: bytes
     log: int
     seq: int
@@ -85,6 +123,21 @@ class WristbandAccount:
     """Reimbursements, already included in the balance."""
     decisions: tuple[SignedDecision, ...] = ()
     """The effective decisions of managers (:mod:`mesh.views.wristbands.decisions`)."""
+    links: tuple[Transaction, ...] = ()
+    """Unposted writes that reached the wristband (:mod:`mesh.views.wristbands.history`)."""
+    disputed: frozenset[bytes] = frozenset()
+    """The taps that a till or a manager has attributed to someone else, by the record that they wrote."""
+    top_up_credits: tuple[SignedTopUpCredit, ...] = ()
+    """The effective statements about missing top-ups (:mod:`mesh.views.wristbands.missing_top_ups`)."""
+    claims: tuple[ReimbursementClaim, ...] = ()
+    """The claims that were applied."""
+    rules: int = RULES_INITIAL
+    """The version of the accounting rules under which they were applied."""
+
+    @property
+    def history(self) -> tuple[Transaction, ...]:
+        """The edges of the tree of records."""
+        return self.counted + self.links
 
 
 def compute_account(
@@ -134,7 +187,7 @@ def exclude_transactions(account: WristbandAccount, gone: Collection[Transaction
 
 def _make_account(counted: list[Transaction], uncounted: Sequence[Transaction]) -> WristbandAccount:
     balance = sum(txn.delta_minor for txn in counted)
-    return WristbandAccount(balance, tuple(counted), tuple(uncounted), tuple(_find_conflicts(counted)))
+    return WristbandAccount(balance, tuple(counted), tuple(uncounted), find_conflicts(counted))
 
 
 def _valid_voids(voids: Sequence[Transaction], posted: Sequence[Transaction]) -> list[Transaction]:
@@ -157,16 +210,24 @@ def _valid_voids(voids: Sequence[Transaction], posted: Sequence[Transaction]) ->
     return valid
 
 
-def _find_conflicts(counted: list[Transaction]) -> list[ConflictBranches]:
+def find_conflicts(history: Iterable[Transaction]) -> tuple[ConflictBranches, ...]:
+    """Return the forks among these transactions, ordered by the record that they consumed."""
+    children = index_by_record_consumed(history)
+    return tuple(describe_fork(starts, children) for _, starts in sorted(children.items()) if len(starts) > 1)
+
+
+def describe_fork(
+    starts: Sequence[Transaction], children: Mapping[bytes, Sequence[Transaction]], basis: Basis = Basis.TAPS
+) -> ConflictBranches:
+    totals = tuple(_branch_debits(txn, children) for txn in starts)
+    return ConflictBranches(starts[0].consumed, tuple(starts), totals, basis)
+
+
+def index_by_record_consumed(transactions: Iterable[Transaction]) -> Mapping[bytes, Sequence[Transaction]]:
     children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    for txn in counted:
+    for txn in transactions:
         children[txn.consumed].append(txn)
-    conflicts = []
-    for consumed, transactions in sorted(children.items()):
-        if len(transactions) > 1:
-            totals = tuple(_branch_debits(txn, children) for txn in transactions)
-            conflicts.append(ConflictBranches(consumed, tuple(transactions), totals))
-    return conflicts
+    return children
 
 
 def _branch_debits(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> int:
@@ -177,11 +238,7 @@ def _branch_debits(start: Transaction, children: Mapping[bytes, Sequence[Transac
 
 def index_by_record_read(transactions: Iterable[Transaction]) -> Mapping[bytes, Sequence[Transaction]]:
     """Group transactions by the record that they read. A reissue never reads the old wristband, so it is left out."""
-    children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    for txn in transactions:
-        if txn.operation != MOVED_AWAY:
-            children[txn.consumed].append(txn)
-    return children
+    return index_by_record_consumed(txn for txn in transactions if txn.operation != MOVED_AWAY)
 
 
 def walk_branch(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> Iterator[Transaction]:

@@ -1,6 +1,6 @@
 """Double spends as *cases* for people: named branches, their signed taps, and the resolution.
 
-A case is one record that was spent more than once, or one account that was reissued from different records. Case ids
+A case is a fork in a wristband's history, or one account that was reissued from different records. Case ids
 and branch names derive from wristband records, so they are the same on every device and in the ledger.
 """
 
@@ -31,10 +31,11 @@ from mesh.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
-from mesh.views.wristbands.decisions import blocking_conflicts, covering_decisions, other_branches
+from mesh.views.wristbands.decisions import blocking_conflicts, covering_decisions
+from mesh.views.wristbands.disputes import disputable_taps
 from mesh.views.wristbands.evidence import DoubleSpendProof, prove_double_spend
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.reimbursements import net_debit
+from mesh.views.wristbands.number import DIGITS, wristband_number
+from mesh.views.wristbands.reimbursements import credits_for, net_debit
 from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
 
 _ID_SUFFIX_DIGITS: Final = 8
@@ -60,6 +61,9 @@ class CaseSource(Protocol):
 
     def disputed_wristbands(self) -> Iterable[bytes]:
         """Return at least the wristbands that have a double spend."""
+
+    def wristbands(self) -> Iterable[bytes]:
+        """Return the ids of all known wristbands."""
 
     def account(self, card: bytes) -> WristbandAccount: ...
 
@@ -102,18 +106,27 @@ class BranchTap:
     @property
     def record(self) -> WristbandRecord | None:
         """The record that the tap wrote. For a reissue, that is the new wristband's."""
-        return None if self.entry is None else decode_record(decode_tap(self.entry.body).written[:RECORD_BYTES])
+        if self.entry is None or self.transaction.is_stand_in:
+            return None
+        return decode_record(decode_tap(self.entry.body).written[:RECORD_BYTES])
 
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """One of the conflicting taps, followed by its descendants."""
+    """One of the conflicting writes, followed by its descendants."""
 
     taps: tuple[BranchTap, ...]
+    """The writes that have an entry. A branch without any has one placeholder instead."""
+    records: tuple[bytes, ...]
+    """The hash prefixes of all its records."""
 
     @property
     def first_record(self) -> bytes:
-        return self.taps[0].transaction.written
+        return self.records[0]
+
+    @property
+    def is_empty(self) -> bool:
+        return self.taps[0].transaction.is_stand_in
 
     @property
     def name(self) -> str:
@@ -154,7 +167,7 @@ class DoubleSpendCase:
     @property
     def credited_minor(self) -> int:
         """The sum that tills and managers have credited for this case."""
-        return sum(credit.amount_minor for credit in self.account.borne if credit.consumed == self.conflict.consumed)
+        return sum(credit.amount_minor for credit in credits_for(self.account, self.conflict.consumed))
 
     @property
     def is_replaced(self) -> bool:
@@ -186,15 +199,20 @@ def find_cases(source: CaseSource) -> list[DoubleSpendCase]:
 def cases_of(source: CaseSource, card: bytes) -> Iterator[DoubleSpendCase]:
     """Yield the cases of one wristband."""
     account = source.account(card)
-    if not account.conflicts:
-        return
-    children = index_by_record_read(account.counted)
     for conflict in (*account.conflicts, *_reissues_of_different_records(source, account)):
-        branches = [
-            Branch(tuple(read_tap(source, tap) for tap in walk_branch(first, children))) for first in conflict.facts
-        ]
-        branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
-        yield DoubleSpendCase(card, conflict, account, tuple(branches), *_resolution(account, conflict))
+        yield build_case(source, card, account, conflict)
+
+
+def build_case(
+    source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches
+) -> DoubleSpendCase:
+    children, branches = index_by_record_read(account.history), []
+    for first in conflict.facts:
+        writes = list(walk_branch(first, children))
+        taps = [write for write in writes if not write.is_stand_in] or [first]
+        branches.append(Branch(tuple(read_tap(source, tap) for tap in taps), tuple(write.written for write in writes)))
+    branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
+    return DoubleSpendCase(card, conflict, account, tuple(branches), *_resolution(account, conflict))
 
 
 def read_entry(source: CaseSource, position: Transaction | SignedDecision) -> Entry | None:
@@ -207,6 +225,8 @@ def read_tap(source: CaseSource, transaction: Transaction) -> BranchTap:
 
 
 def _reissues_of_different_records(source: CaseSource, account: WristbandAccount) -> list[ConflictBranches]:
+    if len(outgoing_reissues(account)) < 2:
+        return []
     after = {
         reissue.consumed: record_hash(record_after_reissue(decode_tap(entry.body).about))[:HASH_PREFIX_BYTES]
         for reissue in outgoing_reissues(account)
@@ -228,13 +248,39 @@ def _resolution(
 def _is_reimbursed(account: WristbandAccount, conflict: ConflictBranches) -> bool:
     """Return True if a till has repaid one of two branches in full."""
     decided = {signed.entry_id for signed in account.decisions}
+    children = index_by_record_read(account.history)
+    branches = (list(walk_branch(first, children)) for first in conflict.facts)
     return len(conflict.facts) == 2 and any(
-        credit.amount_minor >= net_debit(other_branches(account, conflict, kept.written))
-        for credit in account.borne
-        if credit.consumed == conflict.consumed and credit.entry_id not in decided
-        for kept in conflict.facts
-        if kept.tap_id != credit.tap_id
+        credit.amount_minor >= net_debit(disputable_taps(account, conflict.consumed, branch))
+        for branch in branches
+        for credit in credits_for(account, conflict.consumed)
+        if credit.entry_id not in decided and branch[0].written != conflict.consumed
+        if any(tap.tap_id == credit.tap_id for tap in branch)
     )
+
+
+def _digits(name: str) -> str:
+    return re.sub(r"[\W_]", "", name).lower().removeprefix("0x")
+
+
+def select_wristband(source: CaseSource, name: str) -> bytes:
+    """Return the wristband of a case, or else any wristband with this number. Raise :class:`NoSuchCase` otherwise."""
+    digits = _digits(name)
+    disputed = (card for card in source.disputed_wristbands() if card.hex().startswith(digits[:DIGITS]))
+    cases = [case for card in disputed for case in cases_of(source, card)]
+    if len(digits) < DIGITS or any(_is_named(case, digits) for case in cases):
+        return match_cases(name, cases)[0].card
+    matches = sorted(card for card in source.wristbands() if card.hex().startswith(digits))
+    if not matches:
+        raise NoSuchCase(f"no case or wristband {name!r} is known here. Check the number, or let its taps arrive")
+    if len(matches) > 1:
+        ids = ", ".join(card.hex() for card in matches)
+        raise NoSuchCase(f"{name!r} matches {len(matches)} wristbands. Give one of their ids: {ids}")
+    return matches[0]
+
+
+def _is_named(case: DoubleSpendCase, digits: str) -> bool:
+    return bool(digits) and (case.id.replace("-", "").startswith(digits) or case.card.hex().startswith(digits))
 
 
 def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpendCase]:
@@ -242,16 +288,12 @@ def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpend
 
     `name` is a prefix of a case id or of a wristband id. Case, spaces and separators are ignored.
     """
-    digits = re.sub(r"[\W_]", "", name).lower().removeprefix("0x")
-    matches = [
-        case
-        for case in cases
-        if digits and (case.id.replace("-", "").startswith(digits) or case.card.hex().startswith(digits))
-    ]
+    matches = [case for case in cases if _is_named(case, _digits(name))]
     if not matches:
         raise NoSuchCase(
             f"no case or double-spent wristband {name!r} is known here. Its taps may not have arrived, or one of them "
-            "was aborted or revoked. 'tapmesh cases list' shows the known cases"
+            "was aborted or revoked. 'tapmesh cases list' shows the known cases, and 'tapmesh cases history' the taps "
+            "of any wristband"
         )
     if len({case.card for case in matches}) > 1:
         raise _ambiguous(name, matches)
@@ -294,7 +336,13 @@ def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
             f"case {case.id} has no proof: its reissues named different records of the wristband, and a proof shows "
             "one record spent twice. 'tapmesh log show' prints the signed entries"
         )
-    firsts = (branch.taps[0] for branch in case.branches)
+    starts = (branch.taps[0] for branch in case.branches)
+    firsts = [tap for tap in starts if tap.transaction in case.conflict.facts and not tap.transaction.is_stand_in]
+    if len(firsts) < 2:
+        raise NoProof(
+            f"case {case.id} has no proof, because only one of its branches starts with a signed tap. "
+            f"'tapmesh cases history {wristband_number(case.card)}' lists the signed taps"
+        )
     signed = [(tap.genesis.entry, tap.entry.data) for tap in firsts if tap.entry is not None][:DOUBLE_SPEND_TAPS_MAX]
     proof = prove_double_spend(root, signed)[0] if len(signed) > 1 else None
     if proof is None:

@@ -20,8 +20,8 @@ from mesh.views.wristbands.account import WristbandAccount, index_by_record_read
 
 def uncorroborated_taps(account: WristbandAccount) -> list[Transaction]:
     """Return the taps that start a branch of a double spend and that no other device corroborates."""
-    children = index_by_record_read(account.counted)
-    branch_starts = [txn for branches in account.conflicts for txn in branches.facts]
+    children = index_by_record_read(account.history)
+    branch_starts = [txn for branches in account.conflicts for txn in branches.facts if txn.is_posted]
     return [
         txn
         for txn in branch_starts

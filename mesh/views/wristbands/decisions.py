@@ -5,7 +5,7 @@
 * A decision *covers* a double spend if it lists every tap of its branches, except those of the branch that it keeps.
   That includes a double spend within a rejected branch. A tap that the manager had not seen reopens the case.
 * A double spend blocks its wristband unless an effective UNBLOCK decision covers it.
-* An effective UNBLOCK decision *rejects* the records that it lists, so that the other copies cannot pay.
+* An effective decision *rejects* the records of the taps that it disputes, so that the other copies cannot pay.
 
 :mod:`mesh.views.wristbands.reimbursements` computes the credit.
 """
@@ -17,6 +17,7 @@ from collections.abc import Iterable
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import (
+    Basis,
     ConflictBranches,
     SignedDecision,
     WristbandAccount,
@@ -35,7 +36,7 @@ def effective_decisions(decisions: Iterable[SignedDecision]) -> tuple[SignedDeci
 
 def other_branches(account: WristbandAccount, conflict: ConflictBranches, kept: bytes) -> list[Transaction]:
     """Return the taps on all branches of a double spend, except the branch whose first tap wrote `kept`."""
-    children = index_by_record_read(account.counted)
+    children = index_by_record_read(account.history)
     return [tap for first in conflict.facts if first.written != kept for tap in walk_branch(first, children)]
 
 
@@ -57,7 +58,8 @@ def blocking_conflicts(account: WristbandAccount) -> tuple[ConflictBranches, ...
     """Return the double spends that block the wristband."""
     if not account.decisions:
         return account.conflicts
-    return tuple(conflict for conflict in account.conflicts if not unblocking_decisions(account, conflict))
+    standing = (conflict for conflict in account.conflicts if conflict.basis is not Basis.VOIDED)
+    return tuple(conflict for conflict in standing if not unblocking_decisions(account, conflict))
 
 
 def is_decided(account: WristbandAccount) -> bool:
@@ -66,6 +68,5 @@ def is_decided(account: WristbandAccount) -> bool:
 
 
 def rejected_records(account: WristbandAccount) -> set[bytes]:
-    """Return the hash prefixes of the records that belong to copies of an unblocked wristband."""
-    unblocks = (signed.body for signed in account.decisions if signed.body.action is CaseAction.UNBLOCK)
-    return {record for decision in unblocks for record in decision.seen}
+    """Return the hash prefixes of the records that a manager has attributed to a copy or a finder."""
+    return {record for signed in account.decisions for record in signed.body.disputed}

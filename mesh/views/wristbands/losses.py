@@ -36,6 +36,7 @@ class LossReason(StrEnum):
     REVOKED_DEVICE = "revoked_device"
     UNTRUSTED_LOG = "untrusted_log"
     REIMBURSEMENT = "reimbursement"
+    MISSING_TOP_UP = "missing_top_up"
     UNFINISHED_TAP = "unfinished_tap"
     VOUCHER_USED_TWICE = "voucher_used_twice"
 
@@ -50,6 +51,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.REVOKED_DEVICE: "a revoked device signed taps that are not trusted",
     LossReason.UNTRUSTED_LOG: "a device signed taps after a fork or a bad signature in its log",
     LossReason.REIMBURSEMENT: "the venue reimbursed the guest for a clone's purchases",
+    LossReason.MISSING_TOP_UP: "a manager credited a top-up whose entry is lost or untrusted",
     LossReason.UNFINISHED_TAP: "a tap was interrupted, and the wristband was not presented again",
     LossReason.VOUCHER_USED_TWICE: "a voucher paid for more than one sale",
 }
@@ -106,7 +108,8 @@ def explain_losses(
             yield WristbandLoss(LossAccount.SUSPENSE, reason, amount_minor, (log,))
     for paid in account.borne:
         if paid.amount_minor:
-            yield WristbandLoss(LossAccount.BORNE_BY_VENUE, LossReason.REIMBURSEMENT, paid.amount_minor, (paid.log,))
+            reason = LossReason.MISSING_TOP_UP if paid.is_top_up else LossReason.REIMBURSEMENT
+            yield WristbandLoss(LossAccount.BORNE_BY_VENUE, reason, paid.amount_minor, (paid.log,))
 
 
 def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transaction]]:

@@ -19,7 +19,7 @@ from mesh.views.tables import Tables
 from mesh.views.wristbands.packed_transactions import PACKED
 from mesh.views.wristbands.state import WristbandState
 
-_FIELDS: Final = "16x 16s 24x i 14x Q 21x"
+_FIELDS: Final = "16x 16s 24x i 14x Q 29x"
 """The tap id and amount in `PACKED`, and the written record's seq and balance as one number."""
 assert struct.calcsize(">" + _FIELDS) == PACKED.size
 _OPERATIONS: Final = slice(60, None, PACKED.size)
@@ -75,7 +75,7 @@ def _unpacker(count: int) -> Callable[[bytes], tuple[Any, ...]]:
 def _has_only_valid_voids(packed: bytes, state: WristbandState) -> bool:
     """Return True if there is no reissue, and each void is the only one of an earlier sale in its log, and fits it."""
     sales: dict[tuple[int, bytes], int] = {}
-    for _, tap_id, entry_id, log, _, amount_minor, operation, _ in PACKED.iter_unpack(packed):
+    for _, tap_id, entry_id, log, _, amount_minor, operation, *_ in PACKED.iter_unpack(packed):
         if operation == _SALE:
             sales[log, tap_id] = amount_minor
         elif operation not in _INDEPENDENT and (
@@ -88,5 +88,5 @@ def _has_only_valid_voids(packed: bytes, state: WristbandState) -> bool:
 def _is_trusted(packed: bytes, doubtful: dict[int, bytes], trust: TrustView) -> bool:
     return all(
         log not in doubtful or trust.counts(doubtful[log], seq, entry_id)
-        for _, _, entry_id, log, seq, _, _, _ in PACKED.iter_unpack(packed)
+        for _, _, entry_id, log, seq, *_ in PACKED.iter_unpack(packed)
     )

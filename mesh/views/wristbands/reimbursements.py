@@ -13,6 +13,9 @@ enforced by the till and not here, because a configuration change must not alter
 A manager's effective decision (:mod:`mesh.views.wristbands.decisions`) is a claim on all branches except the guest's.
 Decisions are applied after the tills' claims, and credit only the difference, so a till and a manager who act at the
 same time pay once. A decision states the cap under which it was signed, which also counts the tills' credits.
+
+From rules version 4 a claim follows the taps that it disputes, even if the double spend dissolves
+(:mod:`mesh.views.wristbands.disputes`).
 """
 
 from __future__ import annotations
@@ -20,41 +23,34 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
-from mesh.entries.case_decision import CaseDecision, decode_case_decision
-from mesh.entries.rules import RULES_DECISIONS
+from mesh.core.kinds import Kind
+from mesh.entries.case_decision import CaseDecision
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
+from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.views.wristbands import disputes
 from mesh.views.wristbands.account import (
+    Basis,
     Reimbursement,
+    ReimbursementClaim,
     SignedDecision,
     WristbandAccount,
     index_by_record_read,
     walk_branch,
 )
+from mesh.views.wristbands.claims import decision_claim, signed_decisions, signed_top_up_credits
 from mesh.views.wristbands.decisions import effective_decisions
-
-
-class ReimbursementClaim(NamedTuple):
-    """A till's reimbursement or a manager's decision, and its position. `entry_id` is a 16-byte prefix."""
-
-    consumed: bytes
-    tap_id: bytes
-    amount_minor: int
-    entry_id: bytes
-    log: int
-    seq: int
-    decision: bytes = b""
-    """The valid body of a CASE_DECISION entry, in which case `tap_id` is empty."""
-
-
-def decision_claim(decision: CaseDecision, entry_id: bytes, log: int, seq: int) -> ReimbursementClaim:
-    return ReimbursementClaim(decision.consumed, b"", decision.amount_minor, entry_id, log, seq, decision.encode())
+from mesh.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
 
 
 def claims_under(rules: int, claims: Iterable[ReimbursementClaim]) -> list[ReimbursementClaim]:
     """Return the claims that this version of the accounting rules recognises."""
-    return [claim for claim in claims if not claim.decision or rules >= RULES_DECISIONS]
+    return [
+        claim
+        for claim in claims
+        if not claim.decision or rules >= (RULES_DECISIONS if claim.kind == Kind.CASE_DECISION else RULES_ACCOUNTS)
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,58 +72,91 @@ def net_debit(taps: Iterable[Transaction]) -> int:
 
 
 def spend_branches(account: WristbandAccount) -> list[SpendBranch]:
-    """Return the branches of all the account's double spends, except reissues, which spend nothing."""
-    children = index_by_record_read(account.counted)
-    return [
-        SpendBranch(branches.consumed, tuple(walk_branch(first, children)))
-        for branches in account.conflicts
-        for first in branches.facts
+    """Return the branches of all the account's double spends, except those without a valid tap, and reissues."""
+    children = index_by_record_read(account.history)
+    branches = (
+        SpendBranch(conflict.consumed, tuple(walk_branch(first, children)))
+        for conflict in account.conflicts
+        for first in conflict.facts
         if first.operation != MOVED_AWAY
-    ]
+    )
+    return [branch for branch in branches if any(tap.is_posted for tap in branch.taps)]
 
 
 def apply_reimbursements(account: WristbandAccount, claims: Iterable[ReimbursementClaim]) -> WristbandAccount:
-    """Return the account credited with the valid claims of tills and managers.
+    """Return the account credited with the valid claims of tills and managers, under `account.rules`.
 
     The caller must exclude untrusted and aborted claims, and decisions if the event's rules predate them.
     """
-    branches = spend_branches(account)
-    named = {(branch.consumed, branch.taps[0].tap_id): branch for branch in reversed(branches)}
-    paid, decisions = _Credits(), []
-    for claim in sorted(claims, key=lambda claim: claim.entry_id):
-        if claim.decision:
-            decisions.append(SignedDecision(decode_case_decision(claim.decision), claim.entry_id, claim.log, claim.seq))
-        elif (branch := named.get((claim.consumed, claim.tap_id))) and claim.consumed not in paid.by_record:
-            paid.grant(claim, claim.consumed, branch.taps, claim.amount_minor)
-    effective = effective_decisions(decisions)
+    claims = sorted(claims, key=lambda claim: claim.entry_id)
+    account = replace(
+        account,
+        claims=tuple(claims),
+        decisions=effective_decisions(signed_decisions(claims)),
+        top_up_credits=effective_top_up_credits(signed_top_up_credits(claims)),
+    )
+    paid, disputed = _Credits(), list[disputes.Dispute]()
+    for claim in claims:
+        if not claim.decision and claim.consumed not in paid.by_record and (taps := _claimed_taps(account, claim)):
+            paid.grant(claim, claim.consumed, taps, claim.amount_minor)
+            disputed.append(disputes.Dispute.of_claim(claim, taps))
     # A lower cap goes first, so that raising the cap adds to it. An enclosing case goes after those within it.
-    for signed in sorted(effective, key=lambda signed: (signed.body.cap_minor, len(signed.body.seen), signed.entry_id)):
+    for signed in sorted(account.decisions, key=lambda one: (one.body.cap_minor, len(one.body.seen), one.entry_id)):
         body = signed.body
-        others = (one for one in branches if one.consumed == body.consumed and one.taps[0].written != body.kept)
-        if body.amount_minor and (taps := [tap for branch in others for tap in branch.taps]):
+        if body.amount_minor and (taps := _decided_taps(account, body)):
             paid.grant(signed, body.consumed, taps, body.amount_minor, body.cap_minor)
-    balance_minor = account.balance_minor + paid.by_record.total()
-    return replace(account, balance_minor=balance_minor, borne=tuple(paid.granted), decisions=effective)
+    borne = (*paid.granted, *credit_missing_top_ups(account))
+    account = replace(
+        account, balance_minor=account.balance_minor + sum(one.amount_minor for one in borne), borne=borne
+    )
+    if account.rules < RULES_ACCOUNTS:
+        return account
+    return disputes.record_disputes(account, disputed)
 
 
-def preview_decision(account: WristbandAccount, decision: CaseDecision) -> WristbandAccount:
-    """Return the account as it would be with a further decision."""
-    decided = {signed.entry_id for signed in account.decisions}
-    claims = [
-        ReimbursementClaim(one.consumed, one.tap_id, one.amount_minor, one.entry_id, one.log, one.seq)
-        for one in account.borne
-        if one.entry_id not in decided
-    ]
-    claims += [
-        decision_claim(*signed) for signed in (*account.decisions, (decision, b"\xff" * HASH_PREFIX_BYTES, 0, 0))
-    ]
-    uncredited_minor = account.balance_minor - sum(credit.amount_minor for credit in account.borne)
-    return apply_reimbursements(replace(account, balance_minor=uncredited_minor), claims)
+def _claimed_taps(account: WristbandAccount, claim: ReimbursementClaim) -> Sequence[Transaction]:
+    if account.rules >= RULES_ACCOUNTS:
+        return disputes.claimed_taps(account, claim)
+    branches = (branch for branch in spend_branches(account) if branch.consumed == claim.consumed)
+    return next((branch.taps for branch in branches if branch.taps[0].tap_id == claim.tap_id), ())
+
+
+def _decided_taps(account: WristbandAccount, decision: CaseDecision) -> Sequence[Transaction]:
+    if account.rules >= RULES_ACCOUNTS:
+        return disputes.decided_taps(account, decision)
+    branches = (branch for branch in spend_branches(account) if branch.consumed == decision.consumed)
+    return [tap for branch in branches if branch.taps[0].written != decision.kept for tap in branch.taps]
+
+
+def preview_decision(
+    account: WristbandAccount, decision: CaseDecision | TopUpCredit, rules: int | None = None
+) -> WristbandAccount:
+    """Return the account as it would be with a further entry of a manager. `rules` defaults to `account.rules`."""
+    uncredited = replace(
+        account,
+        balance_minor=account.balance_minor - sum(credit.amount_minor for credit in account.borne),
+        conflicts=tuple(conflict for conflict in account.conflicts if conflict.basis is Basis.TAPS),
+        rules=account.rules if rules is None else rules,
+    )
+    return apply_reimbursements(
+        uncredited, [*account.claims, decision_claim(decision, b"\xff" * HASH_PREFIX_BYTES, 0, 0)]
+    )
+
+
+def credits_for(account: WristbandAccount, consumed: bytes) -> list[Reimbursement]:
+    """Return the credits of tills and managers for the double spend of the record `consumed`."""
+    return [credit for credit in account.borne if credit.consumed == consumed and not credit.is_top_up]
+
+
+def gross_debit(taps: Iterable[Transaction]) -> int:
+    """Return the sum of the debits in minor units, without any credits."""
+    return sum(max(0, -tap.delta_minor) for tap in taps)
 
 
 def cap_left_minor(account: WristbandAccount, consumed: bytes, cap_minor: int) -> int:
     """Return the part of a wristband's cap that its other double spends leave for the one of the record `consumed`."""
-    return cap_minor - sum(credit.amount_minor for credit in account.borne if credit.consumed != consumed)
+    capped = (credit for credit in account.borne if not credit.is_top_up)
+    return cap_minor - sum(credit.amount_minor for credit in capped if credit.consumed != consumed)
 
 
 class _Credits:

@@ -5,10 +5,11 @@ These checks run only at the office, on what it knows. Convergence does not depe
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from mesh.entries.case_decision import CaseAction, CaseDecision
-from mesh.entries.rules import RULES_DECISIONS
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
@@ -16,7 +17,8 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, branch_choices, branch_name, read_tap
 from mesh.views.wristbands.decisions import other_branches, rejected_records
-from mesh.views.wristbands.reimbursements import cap_left_minor, net_debit, preview_decision
+from mesh.views.wristbands.disputes import disputable_taps
+from mesh.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 
 
 class CannotResolve(LocalError):
@@ -37,20 +39,29 @@ class DecisionDraft:
     """The wristband's account once the decision is in effect."""
 
 
-def require_decision_rules(config: VenueConfig) -> None:
-    if config.rules < RULES_DECISIONS:
+def require_decision_rules(config: VenueConfig, needed: int = RULES_DECISIONS) -> None:
+    if config.rules < needed:
         raise CannotResolve(
-            f"this event uses version {config.rules} of the accounting rules, and decisions need version "
-            f"{RULES_DECISIONS}. Update every reader, gateway and settlement service, then run 'tapmesh venue edit "
+            f"this event uses version {config.rules} of the accounting rules, and such decisions need version "
+            f"{needed}. Update every reader, gateway and settlement service, then run 'tapmesh venue edit "
             "--newest-rules'"
         )
 
 
 def draft_decision(
-    source: CaseSource, case: DoubleSpendCase, action: CaseAction, kept: Branch | None, config: VenueConfig
+    source: CaseSource,
+    case: DoubleSpendCase,
+    action: CaseAction,
+    kept: Branch | None,
+    config: VenueConfig,
+    disputed: frozenset[bytes] | None = None,
 ) -> DecisionDraft:
-    """Return the decision to sign, or raise :class:`CannotResolve`. `kept` is the guest's branch."""
-    require_decision_rules(config)
+    """Return the decision to sign, or raise :class:`CannotResolve`.
+
+    `kept` is the guest's branch. `disputed` names the taps that were someone else's, if a branch has the guest's too.
+    """
+    require_decision_rules(config, RULES_DECISIONS if disputed is None else RULES_ACCOUNTS)
+    case = replace(case, account=replace(case.account, rules=config.rules))
     previous = _previous_decision(case)
     has_paid = previous is not None and _has_paid_since(source, case, previous)
     if action is CaseAction.WRITE_OFF:
@@ -58,14 +69,14 @@ def draft_decision(
     elif kept is None:
         raise CannotResolve(f"name the guest's own branch with --keep: {branch_choices(case)}")
     else:
-        decision = _credit(case, action, kept, previous, config)
+        decision = _credit(case, action, kept, previous, config, disputed)
     if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
         raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
     uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
     is_credit = action is not CaseAction.WRITE_OFF
     above_cap_minor = max(0, _credit_with(case, uncapped) - _credit_with(case, decision)) if is_credit else 0
     if action is CaseAction.UNBLOCK and kept is not None:
-        _check_unblock(source, case, kept, above_cap_minor, config)
+        _check_unblock(source, case, kept, decision, above_cap_minor, config)
     if previous is not None and is_credit:
         _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
@@ -92,11 +103,21 @@ def _write_off(
 
 
 def _credit(
-    case: DoubleSpendCase, action: CaseAction, kept: Branch, previous: CaseDecision | None, config: VenueConfig
+    case: DoubleSpendCase,
+    action: CaseAction,
+    kept: Branch,
+    previous: CaseDecision | None,
+    config: VenueConfig,
+    named: frozenset[bytes] | None,
 ) -> CaseDecision:
     """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
     others = other_branches(case.account, case.conflict, kept.first_record)
-    spent_minor = net_debit(tap for tap in others if tap.operation != MOVED_AWAY)
+    own = frozenset() if config.rules < RULES_ACCOUNTS else _own_taps(case, kept, others, named)
+    disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
+    if config.rules < RULES_ACCOUNTS:
+        spent_minor = net_debit(disputed)
+    else:  # An upper bound, which holds if a top-up becomes invalid or a missing debit arrives.
+        spent_minor = gross_debit(disputed) if all(tap.is_posted for tap in disputed) else AMOUNT_MINOR_MAX
     revived_taps = previous.revived_taps if previous is not None and previous.kept == kept.first_record else 0
     return CaseDecision(
         case.card,
@@ -108,7 +129,19 @@ def _credit(
         amount_minor=max(0, min(spent_minor, cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config)))),
         cap_minor=_cap_minor(config),
         seen=frozenset(tap.written for tap in others),
+        own=own,
     )
+
+
+def _own_taps(
+    case: DoubleSpendCase, kept: Branch, others: Sequence[Transaction], named: frozenset[bytes] | None
+) -> frozenset[bytes]:
+    """Return the guest's taps on the other branches. By default, these are a lost wristband's top-ups."""
+    if named is not None:
+        branch = next((branch for branch in case.branches if named.intersection(branch.records)), None)
+        return frozenset(() if branch is None else branch.records) - named
+    disputable = disputable_taps(case.account, case.conflict.consumed, others) if kept.is_reissue else others
+    return frozenset(tap.written for tap in set(others) - set(disputable))
 
 
 def _cap_minor(config: VenueConfig) -> int:
@@ -121,13 +154,23 @@ def _credit_with(case: DoubleSpendCase, decision: CaseDecision) -> int:
 
 
 def _check_unblock(
-    source: CaseSource, case: DoubleSpendCase, kept: Branch, above_cap_minor: int, config: VenueConfig
+    source: CaseSource,
+    case: DoubleSpendCase,
+    kept: Branch,
+    decision: CaseDecision,
+    above_cap_minor: int,
+    config: VenueConfig,
 ) -> None:
     if kept.is_reissue and sum(branch.is_reissue for branch in case.branches) > 1:
         return  # This unblocks the new wristband that the kept reissue wrote.
     if case.is_replaced:
         raise CannotResolve(
             "this wristband was replaced by a new one, so it cannot pay again. Credit it or write it off"
+        )
+    if kept.first_record == case.conflict.consumed or decision.own:
+        raise CannotResolve(
+            "the guest's wristband shows a state that was spent since, so it cannot pay again. Credit it, and reissue "
+            "it at a till"
         )
     others = [signed for signed in case.account.decisions if signed.body.consumed != case.conflict.consumed]
     if kept.first_record in rejected_records(replace(case.account, decisions=tuple(others))):
@@ -154,7 +197,7 @@ def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transac
         record = read_tap(source, tap).record
         return 0 if record is None else record.seq
 
-    written = {BLANK, case.conflict.consumed, *(tap.written for tap in case.account.counted)}
+    written = {BLANK, case.conflict.consumed, *(tap.written for tap in case.account.history)}
     fork_seq = max(map(record_seq, case.conflict.facts))
     return next(
         (tap for tap in case.account.counted if tap.consumed not in written and record_seq(tap) > fork_seq), None

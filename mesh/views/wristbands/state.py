@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from mesh.entries.tap_validation import TapRejection
 from mesh.views.tables import Table, Tables
-from mesh.views.wristbands.reimbursements import ReimbursementClaim
+from mesh.views.wristbands.account import ReimbursementClaim
 
 POSITION: Final = struct.Struct(">II")
 """A log number and a seq, as a table key."""

@@ -6,6 +6,8 @@ entry:
 
 * The amount is debited provisionally, until the entry arrives.
 * Nothing is debited if the writer aborted the tap, because the guest was not served.
+* Nothing is debited if a till or a manager has attributed the write to someone else.
+* A top-up that a manager has credited is not credited again.
 * A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
 * If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
   debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
@@ -14,7 +16,7 @@ entry:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
@@ -22,6 +24,7 @@ from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
+from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.evidence import is_tap
 from mesh.views.wristbands.gaps import Gap, balance_fall, gap_ending_at, known_record
 from mesh.views.wristbands.reissues import outgoing_reissues
@@ -104,25 +107,35 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
         if decode_record(data).event in events:  # An unverified record may be forged.
             signers[data] = None if data in logged else signers.get(data) or witness.log_key
     known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
-    provisional, withheld, missing = 0, 0, list[MissingWrite]()
+    account = cards.account(card)
+    provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
     for data in sorted(signers.keys() - trusted):
         gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
         is_aborted = _is_aborted_write(data, writer, cards.given_up_by(known[data].hash))
         if is_aborted and gap.writes == 1:
             continue
-        if is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
+        fall = balance_fall(known[data], known.values())
+        if known[data].hash in account.disputed:
+            forgiven += max(0, fall)
+        elif is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
             missing.append(MissingWrite(data, gap))
-            fall = balance_fall(known[data], known.values())
-            withheld += max(0, fall) if data in logged else fall  # An untrusted top-up pays for nothing.
+            withheld.append(max(0, fall) if data in logged else fall)  # An untrusted top-up pays for nothing.
         else:
-            provisional += gap.spent_minor - gap.credited_minor
-    newest, account = _newest(logged | signers.keys()), cards.account(card)
-    movable = balance = account.balance_minor - provisional
+            provisional += [gap.spent_minor, -gap.credited_minor]
+    newest, provisional_minor = _newest(logged | signers.keys()), _net_of_credited(provisional, account)
+    movable = balance = account.balance_minor - provisional_minor
     if missing:
         moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account))
-        reimbursed = sum(credit.amount_minor for credit in account.borne)
-        movable = min(balance - max(0, withheld), known[_newest(known)].balance + reimbursed - moved)
-    return AccountStatement(balance, provisional, tuple(missing), newest, max(0, movable) if newest else 0)
+        restored = forgiven + sum(credit.amount_minor for credit in account.borne)
+        unspent = balance - max(0, _net_of_credited(withheld, account))
+        movable = min(unspent, known[_newest(known)].balance + restored - moved)
+    return AccountStatement(balance, provisional_minor, tuple(missing), newest, max(0, movable) if newest else 0)
+
+
+def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:
+    """Sum unposted debits. The negative ones are top-ups, which count only as far as no manager has credited them."""
+    credited = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+    return sum(debits) + min(credited, -sum(debit for debit in debits if debit < 0))
 
 
 def _newest(records: Iterable[bytes]) -> bytes:

@@ -7,13 +7,14 @@ double-spent and is blocked. Once the reader is revoked, these rules apply to it
 2. A branch of a double spend that starts with such a tap is invalid: it neither debits nor blocks the wristband. Its
    bar is paid from the suspense account.
 3. Such a tap does not make a reader decline the wristband as rolled back or cloned.
+4. From rules version 4, a branch stays valid if a manager or a till has decided that one of its taps was the guest's.
 
 The rules are applied once, to the otherwise valid taps, so the order of arrival does not matter.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
@@ -25,26 +26,23 @@ _REISSUES = frozenset({int(Operation.REISSUE), MOVED_AWAY, CORRECTED})
 def uncorroborated_revoked_taps(counted: Iterable[Transaction], is_revoked: Callable[[int], bool]) -> set[Transaction]:
     """Return the taps that match rule 1. `is_revoked` takes a log number."""
     children = index_by_record_read(counted)
-    return {
-        txn
-        for siblings in children.values()
-        for txn in siblings
-        if is_revoked(txn.log)
-        and all(is_revoked(later.log) and later.operation not in _REISSUES for later in walk_branch(txn, children))
-    }
+
+    def is_uncorroborated(start: Transaction) -> bool:
+        taps = (tap for tap in walk_branch(start, children) if tap.is_posted)
+        return all(is_revoked(tap.log) and tap.operation not in _REISSUES for tap in taps)
+
+    return {txn for siblings in children.values() for txn in siblings if is_uncorroborated(txn)}
 
 
-def exclude_uncorroborated(account: WristbandAccount, is_revoked: Callable[[int], bool]) -> WristbandAccount:
-    """Return the account without the branches that rule 2 invalidates."""
+def exclude_uncorroborated(
+    account: WristbandAccount, is_revoked: Callable[[int], bool], vouched: Collection[bytes] = ()
+) -> WristbandAccount:
+    """Return the account without the branches that rule 2 invalidates. `vouched` has the records of rule 4."""
     if not account.conflicts:
         return account
-    uncorroborated, children = (
-        uncorroborated_revoked_taps(account.counted, is_revoked),
-        index_by_record_read(account.counted),
-    )
-    starts = [txn for branches in account.conflicts for txn in branches.facts if txn in uncorroborated]
-    return (
-        exclude_transactions(account, {txn for start in starts for txn in walk_branch(start, children)})
-        if starts
-        else account
-    )
+    uncorroborated = uncorroborated_revoked_taps(account.history, is_revoked)
+    children = index_by_record_read(account.history)
+    starts = (txn for branches in account.conflicts for txn in branches.facts if txn in uncorroborated)
+    branches = (list(walk_branch(start, children)) for start in starts)
+    gone = {txn for branch in branches if not any(tap.written in vouched for tap in branch) for txn in branch}
+    return exclude_transactions(account, gone) if gone else account

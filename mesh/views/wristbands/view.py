@@ -2,8 +2,8 @@
 
 Folding a tap takes a few microseconds: it is validated and appended to its wristband's packed transactions. Accounts
 (:mod:`mesh.views.wristbands.account`) are computed only on demand. To detect double spends as they arrive, a substring
-search finds taps that share a consumed record or a tap id with a stored one. Only those *candidate* wristbands are
-evaluated, and they are evaluated again whenever an abort, a fork or a revocation changes which taps are valid.
+search finds taps that contradict a stored one, or share its consumed record or tap id. Only those *candidate*
+wristbands are evaluated, and again whenever an abort, a fork or a revocation changes which taps are valid.
 
 `card` is always an 8-byte wristband id, and a hash prefix is the first 16 bytes of a SHA-256 hash.
 """
@@ -13,12 +13,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Collection, Iterable, KeysView, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
-from mesh.entries.case_decision import decode_case_decision
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
@@ -33,18 +33,28 @@ from mesh.entries.tap_validation import (
     validate_taps,
 )
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import is_parent, record_hash
+from mesh.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 from mesh.views.tables import Tables
-from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount
+from mesh.views.wristbands.accounting import apply_rules
+from mesh.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
-from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, canonical_form, collides, contains_field
-from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements, claims_under, decision_claim
+from mesh.views.wristbands.history import RecordRead
+from mesh.views.wristbands.packed_transactions import (
+    PACKED,
+    PARENT_OF_READ,
+    TAP_ID_AT,
+    canonical_form,
+    collides,
+    contains_field,
+    may_fork,
+)
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
-from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, uncorroborated_revoked_taps
+from mesh.views.wristbands.uncorroborated import uncorroborated_revoked_taps
 
 _TAP: Final = int(Kind.TAP)
 _VOID: Final = int(Operation.VOID)
@@ -99,7 +109,7 @@ class WristbandsView:
         self._pool = sharing
         self._adjustments_folded = 0
         """Number of aborts and claims folded; invalidates the account cache."""
-        self._account_cache: tuple[tuple[bytes, int, int, bool, int], bytes, WristbandAccount] | None = None
+        self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
@@ -167,13 +177,14 @@ class WristbandsView:
                 continue
             assert values is not None, "an undecodable body is rejected as malformed"
             card, consumed = result
-            tap_id, operation, amount, _, written, _ = values
-            packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written)
+            tap_id, operation, amount, witness, written, _ = values
+            parent = witness[PARENT_OF_READ]
+            packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written, parent)
             stored = by_wristband.get(card) or read(card)
             if stored is None:
                 by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
-            elif consumed in stored or tap_id in stored:  # A fast pre-check, with false positives.
-                self._add_checked(card, stored, packed, to_check)
+            elif consumed in stored or tap_id in stored or may_fork(stored, witness, written):  # With false positives.
+                self._add_checked(card, stored, packed, to_check, (witness, written))
             else:
                 by_wristband[card] = stored + packed if intern is None else intern(stored + packed)
         if awaited := self._state.awaited_sales:
@@ -188,9 +199,10 @@ class WristbandsView:
         tap = decode_tap(fields[BODY])
 
         def add(card: bytes, consumed: bytes, operation: int) -> None:
-            details = (number, fields[SEQ], tap.amount_minor, operation, tap.written)
+            details = (number, fields[SEQ], tap.amount_minor, operation, tap.written, tap.witness[PARENT_OF_READ])
             packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
-            self._add_checked(card, self._state.packed.get(card) or b"", packed, to_check)
+            records = None if operation == MOVED_AWAY else (tap.witness, tap.written)
+            self._add_checked(card, self._state.packed.get(card) or b"", packed, to_check, records)
 
         add(result.card, result.consumed, result.operation)
         if result.voided:
@@ -205,11 +217,17 @@ class WristbandsView:
             self._state.replaces.edit(result.card, set).add(old)
             self._state.virtual_records[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
 
-    def _add_checked(self, card: bytes, stored: bytes, packed: bytes, to_check: list[bytes]) -> None:
-        """Store a transaction unless it is already stored, and queue its wristband if it may be in a conflict."""
+    def _add_checked(
+        self, card: bytes, stored: bytes, packed: bytes, to_check: list[bytes], records: tuple[bytes, bytes] | None
+    ) -> None:
+        """Store a transaction unless it is already stored, and queue its wristband if it may be in a conflict.
+
+        `records` are those read and written. They are None for the old wristband of a reissue, which conflicts with any
+        later tap, however many writes are missing in between.
+        """
         if not contains_field(stored, 0, packed):
             self._state.packed[card] = stored + packed
-        if collides(stored, packed):
+        if records is None or collides(stored, packed) or may_fork(stored, *records):
             to_check.append(card)
 
     def _fold_abort(self, ref: AbortRef, body: bytes) -> list[bytes]:
@@ -238,10 +256,18 @@ class WristbandsView:
         claim = ReimbursementClaim(body.consumed, body.tap_id, body.amount_minor, entry_id, number, fields[SEQ])
         self._add_claim(body.card, claim)
 
-    def fold_decision(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Add a CASE_DECISION entry of an opened control log. It is ignored if it is malformed or not a manager's."""
+    def fold_decision(
+        self,
+        log_id: bytes,
+        seq: int,
+        entry_id: bytes,
+        roles: Collection[Role],
+        body: bytes,
+        kind: int = Kind.CASE_DECISION,
+    ) -> None:
+        """Add a decision or a top-up credit of an opened control log. Ignore it if malformed or not a manager's."""
         try:
-            decision = decode_case_decision(body)
+            decision = decode_manager_claim(kind, body)
         except PeerError:
             return
         if Role.MANAGER in roles:
@@ -341,18 +367,14 @@ class WristbandsView:
     def account(self, card: bytes) -> WristbandAccount:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
         stored = self._state.packed.get(card) or b""
-        requires_corroboration = self._requires_corroboration()
-        claim_rules = self.rules() if card in self._state.claims else 0
-        cache_key = (card, self.trust.version, self._adjustments_folded, requires_corroboration, claim_rules)
+        rules = self.rules()
+        cache_key = (card, self.trust.version, self._adjustments_folded, rules)
         if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
             return self._account_cache[2]
         transactions = self._transactions(card)
-        account = compute_account(transactions, self._invalid_ids(transactions))
-        if requires_corroboration:
-            account = exclude_uncorroborated(account, self._is_revoked)
-        if claim_rules:
-            claims = filter(self._is_claim_valid, self._state.claims[card])
-            account = apply_reimbursements(account, claims_under(claim_rules, claims))
+        claims = filter(self._is_claim_valid, self._state.claims.get(card) or ())
+        invalid_ids, read = self._invalid_ids(transactions), partial(_record_read, stored)
+        account = apply_rules(rules, transactions, invalid_ids, claims, is_revoked=self._is_revoked, read=read)
         self._account_cache = cache_key, stored, account
         return account
 
@@ -371,25 +393,28 @@ class WristbandsView:
         ]
 
     def conflicts(self, card: bytes) -> tuple[Conflict, ...]:
-        """Return the provable conflicts that block a wristband. :meth:`standing` adds reissues of different records."""
-        return tuple(conflict for conflict in self._conflicts(card, self.account(card)) if conflict.consumed)
+        """Return the provable conflicts that block a wristband. :meth:`standing` adds those that have no proof."""
+        return tuple(
+            self._conflict(old, provable)
+            for old, branches in self._blocking(card, self.account(card))
+            if (provable := _provable_part(branches))
+        )
 
-    def _conflicts(self, card: bytes, account: WristbandAccount) -> tuple[Conflict, ...]:
+    def _blocking(self, card: bytes, account: WristbandAccount) -> list[tuple[bytes, ConflictBranches]]:
         """Return the wristband's blocking conflicts, and the duplicate reissues of any account moved onto it."""
-        conflicts = [self._conflict(card, branches) for branches in blocking_conflicts(account)]
+        conflicts = [(card, branches) for branches in blocking_conflicts(account)]
         if card in self._state.replaces:
-            moved = find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
-            conflicts += [self._conflict(old, branches) for old, branches in moved]
-        return tuple(conflicts)
+            conflicts += find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
+        return conflicts
 
     def all_conflicts(self) -> list[Conflict]:
-        """Return the venue's provable conflicts, including those that a manager unblocked, ordered by wristband id."""
+        """Return the venue's conflicts, including those that a manager unblocked, ordered by wristband id."""
         cards = self.conflict_candidates()
         return [self._conflict(card, branches) for card in cards for branches in self.account(card).conflicts]
 
     def conflict_candidates(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a conflict."""
-        return sorted(self._state.candidates)
+        return sorted({*self._state.candidates, *self._state.claims})
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
         """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
@@ -399,9 +424,9 @@ class WristbandsView:
         account = self.account(card)
         presented = record_hash[:16]
         uncorroborated = (
-            uncorroborated_revoked_taps(account.counted, self._is_revoked) if self._requires_corroboration() else ()
+            uncorroborated_revoked_taps(account.history, self._is_revoked) if self._requires_corroboration() else ()
         )
-        others = [txn for txn in account.counted if txn.tap_id != tap_id and txn not in uncorroborated]
+        others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
         is_rejected = False
@@ -410,7 +435,7 @@ class WristbandsView:
             is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
             others = [txn for txn in others if txn.written not in rejected]
         sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
-        conflicts = self._conflicts(card, account)
+        conflicts = tuple(self._conflict(old, branches) for old, branches in self._blocking(card, account))
         return WristbandStanding(
             status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
             conflicts=conflicts,
@@ -448,8 +473,8 @@ class WristbandsView:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
         return {txn for card in self._state.packed for txn in self.account(card).counted}
 
-    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> Transaction:
-        consumed, tap_id, entry_id, log, seq, amount, operation, written = packed
+    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes, bytes]) -> Transaction:
+        consumed, tap_id, entry_id, log, seq, amount, operation, written, _ = packed
         written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
         author = self._logs[log].author.key_id
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
@@ -490,3 +515,17 @@ class WristbandsView:
             fact.consumed,
             fact.written,
         )
+
+
+def _record_read(stored: bytes, txn: Transaction) -> RecordRead:
+    *_, written, parent = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
+    return RecordRead(decode_record(written).seq - 1, parent)
+
+
+def _provable_part(branches: ConflictBranches) -> ConflictBranches | None:
+    """Return the branches that start with a valid tap, if two or more consumed the same record."""
+    valid = [index for index, first in enumerate(branches.facts) if first.is_posted]
+    if len(valid) < 2 or not branches.consumed:
+        return None
+    facts, totals = (tuple(branches.facts[i] for i in valid), tuple(branches.totals_minor[i] for i in valid))
+    return ConflictBranches(branches.consumed, facts, totals)

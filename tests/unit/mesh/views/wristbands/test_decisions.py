@@ -8,7 +8,7 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.case_decision import BadCaseDecision, CaseAction, decode_case_decision
-from mesh.entries.rules import RULES_CORROBORATION, RULES_DECISIONS
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION, RULES_DECISIONS
 from mesh.views.night.cases import cases_section
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.cases import NoProof, prove_case
@@ -159,7 +159,9 @@ def test_reissued_credit_cannot_be_taken_back_or_unblocked(scene):
 
 
 def test_unblock_is_refused_while_a_later_tap_belongs_to_no_known_branch(scene):
-    scene.copy.sell(LogWriter(BARS[2], number=7), 100)
+    offline = LogWriter(BARS[2], number=7)
+    scene.copy.sell(offline, 100)
+    scene.copy.sell(offline, 100)
     scene.copy.sell(scene.bar_c, 100)
     with pytest.raises(CannotResolve, match="later tap at Bar C could belong to any copy"):
         scene.draft(UNBLOCK, scene.own)
@@ -196,13 +198,15 @@ def test_decision_needs_the_newer_rules():
 
 
 @pytest.mark.parametrize("cause", ["abort", "revocation"])
-def test_dissolved_case_loses_its_credit(scene, cause):
+@pytest.mark.parametrize(("rules", "listed"), [(RULES_DECISIONS, []), (RULES_ACCOUNTS, ["credited"])])
+def test_dissolved_case_loses_its_credit(cause, rules, listed):
+    scene = ClonedWristband(rules=rules)
     scene.decide(CREDIT, scene.own)
     if cause == "abort":
         scene.bar_b.abort(scene.stolen.tap_id, scene.stolen.written)
     else:
         scene.office.append(Kind.REVOCATION, VENUE.revocation(BARS[1]))
-    assert state(scene) == (4000, [], True)
+    assert state(scene) == (4000, listed, True)
 
 
 @pytest.mark.parametrize("knows_last_sale", [False, True])

@@ -1,0 +1,47 @@
+"""Apply one version of the accounting rules to a wristband. Devices and the ledger both call this."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION
+from mesh.entries.transaction import Transaction
+from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
+from mesh.views.wristbands.disputes import guest_records
+from mesh.views.wristbands.history import ReadRecord, link_history
+from mesh.views.wristbands.reimbursements import apply_reimbursements, claims_under
+from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
+
+
+def apply_rules(
+    rules: int,
+    transactions: Sequence[Transaction],
+    invalid_ids: Collection[bytes],
+    claims: Iterable[ReimbursementClaim],
+    *,
+    is_revoked: Callable[[int], bool],
+    read: ReadRecord,
+) -> WristbandAccount:
+    """Compute a wristband's account.
+
+    Args:
+        rules: The event's rules version.
+        transactions: All of the wristband's transactions.
+        invalid_ids: The entry id prefixes of those that are untrusted or aborted.
+        claims: The trusted claims of tills and managers that were not aborted.
+        is_revoked: Takes a log number.
+        read: Describes the record that a transaction read.
+    """
+
+    def link(account: WristbandAccount) -> WristbandAccount:
+        return link_history(account, read) if rules >= RULES_ACCOUNTS else account
+
+    account, claims = link(compute_account(transactions, invalid_ids)), claims_under(rules, claims)
+    if claims and not account.conflicts and not link(compute_account(transactions)).conflicts:
+        claims = [claim for claim in claims if claim.decision]  # Only a manager can dispute a history without forks.
+    if rules >= RULES_CORROBORATION and account.conflicts:
+        vouched = guest_records(account, claims) if rules >= RULES_ACCOUNTS else frozenset()
+        if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
+            account = link(remaining)
+    return apply_reimbursements(replace(account, rules=rules), claims) if claims else account

@@ -1,0 +1,165 @@
+"""Name the taps that were made while a wristband, or its only working copy, was in someone else's hands.
+
+No double spend need show them: a finder uses the genuine wristband, and a clone that pays first leaves the genuine one
+with an older state that no reader accepts. The manager's decision then creates the case.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from mesh.core.device_name import folded_name
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.views.wristbands.account import Basis, WristbandAccount, describe_fork, index_by_record_read, walk_branch
+from mesh.views.wristbands.cases import (
+    Branch,
+    BranchTap,
+    CaseSource,
+    DoubleSpendCase,
+    NoSuchCase,
+    branch_name,
+    build_case,
+    cases_of,
+    match_cases,
+    read_tap,
+    select_branch,
+    select_case,
+    select_wristband,
+)
+from mesh.views.wristbands.decisions import other_branches
+from mesh.views.wristbands.disputes import find_neighbour
+from mesh.views.wristbands.number import wristband_number
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """What a manager's arguments refer to."""
+
+    case: DoubleSpendCase
+    kept: Branch | None
+    disputed: frozenset[bytes] | None = None
+    """The taps that the manager named, by the record that they wrote. None for all other branches."""
+
+
+def list_taps(source: CaseSource, card: bytes) -> list[BranchTap]:
+    """Return all stored taps of a wristband, in the order of its counter. An invalid one is marked as unposted."""
+    account = source.account(card)
+    posted = {tap.written for tap in account.counted}
+    invalid = {tap.written: tap.as_unposted() for tap in account.uncounted if tap.written not in posted}
+
+    def position(tap: BranchTap) -> tuple[bool, int, int, bytes]:
+        seq = 0 if (record := tap.record) is None else record.seq
+        is_reissue = tap.transaction.operation == MOVED_AWAY
+        return is_reissue, 0 if is_reissue else seq, tap.time_ms or 0, tap.transaction.written
+
+    return sorted((read_tap(source, tap) for tap in (*account.counted, *invalid.values())), key=position)
+
+
+def select_dispute(
+    source: CaseSource, name: str, keep: str | None, first: str | None = None, last: str | None = None
+) -> Selection:
+    """Resolve the arguments of `tapmesh cases resolve`, or raise :class:`NoSuchCase`.
+
+    Args:
+        name: A case id or a wristband's number.
+        keep: The guest's branch. Without a case, the guest's last tap or its bar.
+        first: The first tap that was not the guest's.
+        last: The last such tap, if the guest got the wristband back.
+    """
+    card = select_wristband(source, name)
+    cases = list(cases_of(source, card))
+    if first is None and (cases or keep is None):
+        case = select_case(name, cases)
+        return Selection(case, None if keep is None else select_branch(keep, case))
+    taps = [tap for tap in list_taps(source, card) if tap.transaction.operation != MOVED_AWAY]
+    if first is None:
+        assert keep is not None
+        start, keep = _tap_after(_select_last_own(keep, taps), taps), None
+    else:
+        start = _select_tap(first, taps)
+    account = _with_link(source.account(card), start)
+    disputed = _span(account, start, None if last is None else _select_tap(last, taps))
+    case, kept = _find_case(match_cases(name, cases) if cases else [], start, keep) or _open_case(
+        source, card, account, start
+    )
+    return Selection(replace(case, account=account), kept, disputed)
+
+
+def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
+    matches = [tap.transaction for tap in taps if branch_name(tap.transaction.written) == name.strip().lower()]
+    if len(matches) != 1:
+        raise NoSuchCase(f"{name!r} does not name one tap of this wristband. 'tapmesh cases history' lists its taps")
+    return matches[0]
+
+
+def _select_last_own(name: str, taps: Sequence[BranchTap]) -> Transaction:
+    """Find a tap by its name, or the last valid tap at a bar."""
+    at_bar = [tap for tap in taps if tap.transaction.is_posted and folded_name(tap.device) == folded_name(name)]
+    return at_bar[-1].transaction if at_bar else _select_tap(name, taps)
+
+
+def _tap_after(own: Transaction, taps: Sequence[BranchTap]) -> Transaction:
+    valid = [tap.transaction for tap in taps if tap.transaction.is_posted or tap.transaction == own]
+    if own == valid[-1]:
+        raise NoSuchCase(
+            f"no tap after {branch_name(own.written)} is known here. Name the first tap that was not the guest's with "
+            "--from; 'tapmesh cases history' lists the taps"
+        )
+    return valid[valid.index(own) + 1]
+
+
+def _with_link(account: WristbandAccount, tap: Transaction) -> WristbandAccount:
+    """Add an invalid tap that no valid tap has read: the manager says that it reached the wristband."""
+    return account if tap in account.history else replace(account, links=(*account.links, tap))
+
+
+def _span(account: WristbandAccount, start: Transaction, end: Transaction | None) -> frozenset[bytes]:
+    children = index_by_record_read(account.history)
+    records = {tap.written for tap in walk_branch(start, children)}
+    if end is None:
+        return frozenset(records)
+    if end.written not in records:
+        raise NoSuchCase(f"tap {branch_name(end.written)} does not follow tap {branch_name(start.written)}")
+    return frozenset(records - {tap.written for tap in walk_branch(end, children)} | {end.written})
+
+
+def _find_case(
+    cases: Iterable[DoubleSpendCase], start: Transaction, keep: str | None
+) -> tuple[DoubleSpendCase, Branch] | None:
+    """Find the innermost case with the tap on a branch other than the guest's."""
+    candidates = []
+    for case in cases:
+        rest = [branch for branch in case.branches if start.written not in branch.records]
+        if len(rest) == len(case.branches):
+            continue
+        is_fork = start.consumed == case.conflict.consumed
+        if keep is not None:
+            kept = select_branch(keep, case)
+        elif len(rest) == 1 and (is_fork or rest[0].is_reissue):
+            kept = rest[0]
+        elif is_fork:
+            raise NoSuchCase(f"case {case.id} has several other branches. Name the guest's with --keep")
+        else:
+            continue
+        if kept not in rest:
+            raise NoSuchCase(f"tap {branch_name(start.written)} is on the guest's branch {kept.name}. Leave out --keep")
+        candidates.append((case, kept))
+    if keep is not None and not candidates:
+        raise NoSuchCase(f"tap {branch_name(start.written)} is on no branch of that case. Leave out --keep")
+    return min(candidates, key=lambda pair: len(other_branches(pair[0].account, pair[0].conflict, b"")), default=None)
+
+
+def _open_case(
+    source: CaseSource, card: bytes, account: WristbandAccount, start: Transaction
+) -> tuple[DoubleSpendCase, Branch]:
+    """Fork the history before a tap. The guest's branch has no tap of its own."""
+    if any(tap.consumed == start.consumed and tap != start for tap in account.history):
+        raise NoSuchCase(
+            f"tap {branch_name(start.written)} is invalid, or starts a branch of another case. See 'tapmesh cases show "
+            f"{wristband_number(card)}'"
+        )
+    stand_in = (find_neighbour(account, start.consumed) or start).as_stand_in(start.consumed, start.consumed)
+    fork = describe_fork([stand_in, start], index_by_record_read(account.history), Basis.CLAIM)
+    case = build_case(source, card, account, fork)
+    return case, next(branch for branch in case.branches if branch.first_record == start.consumed)
