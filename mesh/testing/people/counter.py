@@ -20,6 +20,7 @@ from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
 from reader.tap.phases import Idle, Unfinished
 
 _FLOWS: Final = {
+    Operation.ISSUE: Flow.PAID_IN,
     Operation.TOP_UP: Flow.PAID_IN,
     Operation.SALE: Flow.SERVED,
     Operation.VOID: Flow.RETURNED,
@@ -63,6 +64,8 @@ class Counters:
         """The id under which the product knows each wristband."""
         self.taps: dict[bytes, Tap] = {}
         """By tap id."""
+        self._by_owners = set[bytes]()
+        """The ids of the guests' own taps, including aborted ones."""
         self._open_credits: dict[bytes, tuple[Station, Person, Chip]] = {}
         self._rng = random.Random(seed)
 
@@ -72,6 +75,9 @@ class Counters:
         guest.wristbands.append(band)
         self.cards[band] = wristband_id_of(chip.memory)
         return chip
+
+    def is_by_owner(self, tap_id: bytes) -> bool:
+        return tap_id in self._by_owners
 
     def look(self, station: Station, person: Person, chip: Chip) -> Balance | Red | None:
         """Present a wristband without an order."""
@@ -95,6 +101,8 @@ class Counters:
         else:
             station.enter(events.VoidLast(nonce))
             name = "void"
+        if person.is_owner:
+            self._by_owners.add(station.checkout.machine.tap_id)
         read = chip.state
         screen = self._present(station, person, chip, mishap.tear)
         if _is_notice(screen, TapNotice.CHECK_NEEDED):
@@ -177,12 +185,13 @@ class Counters:
     def _observe(self, station: Station, screens: list[Screen]) -> None:
         """Note the taps that the device has now recorded, and hand back what was paid for those that it aborted."""
         still_open = {intent.tap_id for intent in station.checkout.machine.torn_intents}
-        approved = {screen.intent.tap_id for screen in screens if isinstance(screen, Green)}
+        recorded = {screen.intent.tap_id for screen in screens if isinstance(screen, Green)}
+        recorded |= {intent.tap_id for intent in station.checkout.machine.committed_intents}
         for tap_id, (place, person, _) in list(self._open_credits.items()):
             if place is station and tap_id not in still_open:
                 del self._open_credits[tap_id]
                 moment, tap = self.venue.knowledge.add(station.name, person.guest), self.taps[tap_id]
-                if tap_id in approved or tap.flow is Flow.MOVED:
+                if tap_id in recorded:
                     tap.moment = moment
                 else:
                     person.guest.taps.remove(self.taps.pop(tap_id))

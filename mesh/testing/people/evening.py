@@ -10,7 +10,8 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Lane, Operation
 from mesh.testing.people import truth
 from mesh.testing.people.counter import NO_MISHAP, Counters, Mishap, Person
-from mesh.testing.people.staff import Remedy, Staff, printed_exposure
+from mesh.testing.people.manager import Manager, Remedy, printed_exposure
+from mesh.testing.people.staff import Staff
 from mesh.testing.people.station import Station
 from mesh.testing.people.truth import Assertion, Flow, Guest, Violation
 from mesh.testing.people.venue import PER_TAP_CAP, Venue
@@ -56,7 +57,8 @@ def _pick(items: Sequence[_Item], index: int) -> _Item:
 class Evening:
     def __init__(self, venue: Venue, seed: int) -> None:
         self._venue, self._counters = venue, Counters(venue, seed)
-        self._staff, self.story = Staff(self._counters), self._counters.story
+        self._manager, self.story = Manager(self._counters), self._counters.story
+        self._staff = Staff(self._counters, self._manager)
         self._guests = [Guest(name) for name in GUESTS]
         self._owners = [Person(guest.name, guest, is_owner=True) for guest in self._guests]
         self._thieves = [Person(f"{guest.name}'s thief", guest, is_owner=False) for guest in self._guests]
@@ -221,7 +223,14 @@ class Evening:
 
     def revoke(self, step: Step) -> None:
         for station, safe in self._missing.items():
-            self._staff.revoke(station, None if safe is None else safe.head, self._guests)
+            self._manager.revoke(station, None if safe is None else safe.head, self._guests)
+            self._void_taps(station, self._venue.knowledge.now if safe is None else safe.moment)
+
+    def _void_taps(self, station: Station, cutoff: int) -> None:
+        for tap in self._counters.taps.values():
+            if tap.device == station.name:
+                is_known = self._venue.knowledge.knows(self._venue.office.name, tap.moment)
+                tap.is_void = not is_known or (tap.moment or 0) > cutoff
 
     # -- The end of the evening ------------------------------------------------------------------------------------
 
@@ -235,6 +244,7 @@ class Evening:
             for chip in thief.chips:
                 self._counters.order(till, thief, chip, _PAYOUT)
             if remedy is not None:
+                self._staff.replace_unknown_wristbands(till, owner)
                 self._cash_out(till, owner, Remedy.CREDIT)
                 yield from truth.check_guest(owner.guest, cap)
             if owner.guest.wristbands:
@@ -256,16 +266,14 @@ class Evening:
         self.revoke(Step(""))
         for owner in self._owners:
             self._counters.return_to_torn_taps(owner)
-        cutoffs = {station.name: safe.moment for station, safe in self._missing.items() if safe}
-        for tap in self._counters.taps.values():
-            is_known = venue.knowledge.knows(venue.office.name, tap.moment)
-            tap.is_void = not is_known or (tap.moment or 0) > cutoffs.get(tap.device, venue.knowledge.now)
+        for station in venue.readers:  # A torn top-up whose wristband is gone will never be recorded.
+            self._void_taps(station, venue.knowledge.now)
 
     def _check_wristbands(self) -> Iterator[Violation]:
         trusted = {station.name for station in self._venue.readers}
         for owner in self._owners:
             for band in owner.guest.wristbands:
-                if truth.has_two_histories(owner.guest, band, trusted) and not self._staff.has_case(band):
+                if truth.has_two_histories(owner.guest, band, trusted) and not self._manager.has_case(band):
                     yield Violation(Assertion.CASE_OPENED, f"{band.name} has two histories and no case")
             for chip in [] if owner.guest.is_exposed else owner.chips:
                 screen = self._counters.look(self._venue.readers[-1], owner, chip)

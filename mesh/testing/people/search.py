@@ -11,7 +11,7 @@ from typing import Final
 
 from mesh.testing.people.counter import NO_MISHAP, Mishap
 from mesh.testing.people.evening import Evening, Step
-from mesh.testing.people.staff import Remedy
+from mesh.testing.people.manager import Remedy
 from mesh.testing.people.station import Tear
 from mesh.testing.people.truth import Assertion, Violation
 from mesh.testing.people.venue import Layout, Venue

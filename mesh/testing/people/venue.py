@@ -73,7 +73,8 @@ class Venue:
         self._written: defaultdict[bytes, list[EntryBatch]] = defaultdict(list)
         self._forwarded: dict[bytes, int] = {}
         self._acknowledgements_since = self._checks_since = 0
-        enrolled, world = _enrol(), cast("ProcessEnvironment", self)
+        self.enrolled = enrolled = _enrol()
+        world = cast("ProcessEnvironment", self)
         names = [f"Till {letter}" for letter in "ABC"[: layout.tills]] + [f"Bar {x}" for x in "ABC"[: layout.bars]]
         self.office, *self.readers = (Station(world, enrolled[name], directory, seed) for name in ("Office", *names))
         self.stations = [self.office, *self.readers]
