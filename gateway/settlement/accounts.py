@@ -25,7 +25,6 @@ from mesh.core.kinds import Operation
 from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
-from mesh.views.wristbands.missing_writes import record_consumed
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -119,7 +118,7 @@ class WristbandAccounts:
         overdrafts = dict(self._rows.debtors())
         for wristband in self._rows.prefetch_taps(overdrafts):
             target = ledger.overdraft_account(
-                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._consumed_record
+                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap
             )
             accounts[target] += overdrafts[wristband]
             accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]
@@ -146,12 +145,7 @@ class WristbandAccounts:
     def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
         ingest, rules = self._ingest, self._logs.rules_version()
         claims = ingest.claims.get(wristband, ())
-        return ledger.compute_postings(
-            transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, rules
-        )
-
-    def _consumed_record(self, tx: Transaction) -> bytes:
-        return record_consumed(self._logs.tap(tx), tx)
+        return ledger.compute_postings(transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules)
 
     def _transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts

@@ -34,16 +34,17 @@ from typing import Final, NamedTuple, TypeAlias
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
 from mesh.entries.rules import RULES_INITIAL
-from mesh.entries.tap_body import ABOUT_BYTES, AbortBody
+from mesh.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.entries.tap_validation import LogAuthor, abort_applies
-from mesh.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import NO_PARENT, decode_record
+from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
 from mesh.views.membership.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
 from mesh.views.wristbands.accounting import apply_rules
-from mesh.views.wristbands.history import RecordRead
+from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.losses import suspense_transactions
-from mesh.views.wristbands.missing_writes import has_gaps
+from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
+from mesh.views.wristbands.packed_transactions import PARENT_OF_READ
 
 
 class Account(IntEnum):
@@ -158,13 +159,13 @@ def compute_postings(
     transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    consumed_record: Callable[[Transaction], bytes],
+    load_tap: Callable[[Transaction], TapBody],
     claims: Iterable[ReimbursementClaim] = (),
     rules: int = RULES_INITIAL,
 ) -> WristbandPostings:
     """Compute a wristband's postings from all its transactions and reimbursement claims.
 
-    `consumed_record` returns the wristband record that a transaction read. `rules` is the venue's rules version.
+    `load_tap` returns the body of a transaction's entry. `rules` is the venue's rules version.
     """
     aborted = {tx for tx in transactions if is_aborted(tx.tap_id, tx, aborts, logs)}
     untrusted = {tx for tx in transactions if logs[tx.log].is_contested(tx.seq, tx.entry_id)}
@@ -175,11 +176,10 @@ def compute_postings(
         and not is_aborted(claim.entry_id, claim, aborts, logs)
     ]
 
-    def read(tx: Transaction) -> RecordRead:
-        if tx.consumed == BLANK and not tx.is_stand_in:
-            return RecordRead(0, NO_PARENT)
-        record = decode_record(consumed_record(tx))
-        return RecordRead(record.seq, record.parent)
+    def read(tx: Transaction) -> TapRecords:
+        tap = load_tap(tx)
+        written = decode_record(tap.written[:RECORD_BYTES])
+        return TapRecords(written.seq - 1, tap.witness[PARENT_OF_READ] or NO_PARENT, written.allowance_seq)
 
     invalid_ids = {tx.entry_id for tx in aborted | untrusted}
     account = apply_rules(
@@ -193,30 +193,30 @@ def compute_postings(
         _post(lines, tx, Account.CARD_LIABILITY)
     for tx in suspense_transactions(account, aborted):
         _post(lines, tx, Account.SUSPENSE)
-    return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, consumed_record))
+    return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, load_tap))
 
 
 def overdraft_account(
     transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    consumed_record: Callable[[Transaction], bytes],
+    load_tap: Callable[[Transaction], TapBody],
 ) -> Account:
     """Return the account to debit for a wristband's overdraft."""
-    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, consumed_record) else Account.LOSS
+    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, load_tap) else Account.LOSS
 
 
 def _history_has_gaps(
     transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    consumed_record: Callable[[Transaction], bytes],
+    load_tap: Callable[[Transaction], TapBody],
 ) -> bool:
     def aborted_by(record: bytes) -> set[bytes]:
         candidates = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
         return {log.author.log_key for log, abort in candidates if not log.is_contested(abort.seq, abort.entry_id)}
 
-    return has_gaps(transactions, aborted_by, consumed_record)
+    return has_gaps(transactions, aborted_by, lambda tx: record_consumed(load_tap(tx), tx))
 
 
 def tap_fingerprint(tx: Transaction) -> bytes:

@@ -78,6 +78,8 @@ class Kind(IntEnum):
     """A CASE_DECISION that exempts the guest's own taps on a disputed branch; control lane."""
     TOP_UP_CREDIT = 39
     """A manager's credit for top-ups whose entries are lost or untrusted; control lane."""
+    ABORTED_CREDIT = 40
+    """The wristband of the torn credit that the preceding ABORT names; money lane."""
     CONFIRMATION = 41
     """A device's confirmation that bars have certain blocks, revocations or decisions; telemetry lane."""
 

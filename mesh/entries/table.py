@@ -13,6 +13,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
+from mesh.entries.aborted_credit import ABORTED_CREDIT
 from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.entries.catalogue import CATALOGUE
@@ -44,7 +45,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     APPROVAL_RELEASE,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
-    *(TAP, ABORT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
+    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

@@ -25,8 +25,10 @@ from mesh.core.approval import Approval
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
+from mesh.entries.aborted_credit import encode_aborted_credit
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
+from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record, key_id
 from reader.card import seal
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
@@ -61,9 +63,11 @@ def commit_transaction(opened: OpenIntent, receipt: int, saved: SavedOrder | Non
 
 
 def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> JournalTransaction:
-    abort = EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())
+    entries = [EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())]
+    if intent.operation in CREDITS and intent.amount_minor:
+        entries.append(EntryDraft(Lane.MONEY, Kind.ABORTED_CREDIT, encode_aborted_credit(intent.card)))
     rows = ((intent.tap_id, None), *_order_row(saved, partial_after_abort(saved, intent)))
-    return JournalTransaction((abort,), rows, events.AbortDurable())
+    return JournalTransaction(tuple(entries), rows, events.AbortDurable())
 
 
 def sale_transaction(order: CheckoutOrder, receipt: int) -> JournalTransaction:

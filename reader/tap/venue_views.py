@@ -21,7 +21,7 @@ from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import fits_history, unsettled_debits
+from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -106,7 +106,7 @@ class VenueViews:
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
-            has_other_history=record.balance > account_minor and not fits_history(cards, record),
+            has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)

@@ -50,6 +50,11 @@ def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
         pending += earlier
 
 
+def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:
+    """Return True if a balance above the known account may have another cause than a top-up in transit."""
+    return cards.has_aborted_credit(presented.card) or not fits_history(cards, presented)
+
+
 def fits_history(cards: WristbandsView, presented: WristbandRecord) -> bool:
     """Return True if one chip could have held every validly written record, and then the presented one.
 

@@ -10,7 +10,8 @@ The offline counters are part of the signed wristband record. These rules apply,
    to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
 4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
    top-up whose entry has not arrived, and bounds a forged balance. A record that does not fit the known history may not
-   overdraw it at all. Money that is reserved for another tap cannot be spent.
+   overdraw it at all, nor may a wristband with an aborted credit. Money that is reserved for another tap cannot be
+   spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
 """
@@ -65,7 +66,7 @@ class SettlementStatus:
     reserved_minor: int = 0
     """The part of the account that taps in progress may still debit."""
     has_other_history: bool = False
-    """True if the record shows more than the account, and missing entries cannot explain that."""
+    """True if the record shows more than the account, and a copy may be the cause."""
     approval: Approval | None = None
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0

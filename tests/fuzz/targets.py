@@ -74,6 +74,7 @@ from mesh.core.online_check import (
     sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
+from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
@@ -303,6 +304,11 @@ PLAIN: Final = {
     "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
     "case ruling": Target(
         lambda data: decode_case_ruling(data).encode(), (replace(DECISION, own=DECISION.seen).encode(),), bytes_max=512
+    ),
+    "aborted credit": Target(
+        lambda data: encode_aborted_credit(decode_aborted_credit(data)),
+        (encode_aborted_credit(bytes(8)),),
+        bytes_max=32,
     ),
     "top-up credit": Target(
         lambda data: decode_top_up_credit(data).encode(),

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
 from mesh.views.wristbands.disputes import guest_records
-from mesh.views.wristbands.history import ReadRecord, link_history
+from mesh.views.wristbands.history import ReadRecords, link_history
 from mesh.views.wristbands.reimbursements import apply_reimbursements, claims_under
-from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
+from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouched_for
 
 
 def apply_rules(
@@ -21,7 +22,7 @@ def apply_rules(
     claims: Iterable[ReimbursementClaim],
     *,
     is_revoked: Callable[[int], bool],
-    read: ReadRecord,
+    read: ReadRecords,
 ) -> WristbandAccount:
     """Compute a wristband's account.
 
@@ -31,7 +32,7 @@ def apply_rules(
         invalid_ids: The entry id prefixes of those that are untrusted or aborted.
         claims: The trusted claims of tills and managers that were not aborted.
         is_revoked: Takes a log number.
-        read: Describes the record that a transaction read.
+        read: Describes the records that a transaction read and wrote.
     """
 
     def link(account: WristbandAccount) -> WristbandAccount:
@@ -41,7 +42,7 @@ def apply_rules(
     if claims and not account.conflicts and not link(compute_account(transactions)).conflicts:
         claims = [claim for claim in claims if claim.decision]  # Only a manager can dispute a history without forks.
     if rules >= RULES_CORROBORATION and account.conflicts:
-        vouched = guest_records(account, claims) if rules >= RULES_ACCOUNTS else frozenset()
+        vouched = partial(is_vouched_for, guest_records(account, claims), read) if rules >= RULES_ACCOUNTS else None
         if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
             account = link(remaining)
     return apply_reimbursements(replace(account, rules=rules), claims) if claims else account

@@ -21,17 +21,18 @@ from mesh.entries.wristband_record import is_parent
 from mesh.views.wristbands.account import WristbandAccount, find_conflicts
 
 
-class RecordRead(NamedTuple):
-    """The counter and the `parent` field of the record that a tap read."""
+class TapRecords(NamedTuple):
+    """The counter and the `parent` field of the record that a tap read, and a field of the one that it wrote."""
 
     seq: int
     parent: bytes
+    allowance_seq: int
 
 
-ReadRecord: TypeAlias = Callable[[Transaction], RecordRead]
+ReadRecords: TypeAlias = Callable[[Transaction], TapRecords]
 
 
-def link_history(account: WristbandAccount, read: ReadRecord) -> WristbandAccount:
+def link_history(account: WristbandAccount, read: ReadRecords) -> WristbandAccount:
     """Return the account with its links and the double spends that they reveal. `read` is called only at a gap."""
     taps = _writes(account.counted)
     written = {BLANK, *(tap.written for tap in taps)}
@@ -71,7 +72,7 @@ def _find_parent(parent_field: bytes, known: Iterable[bytes]) -> bytes | None:
 
 
 def _bridge_gaps(
-    readers: Mapping[bytes, Transaction], history: Iterable[Transaction], read: ReadRecord
+    readers: Mapping[bytes, Transaction], history: Iterable[Transaction], read: ReadRecords
 ) -> Iterable[Transaction]:
     """Link each record whose parent is unknown. `readers` has a tap that read it."""
     seqs = {BLANK: 0, **{record: read(reader).seq for record, reader in readers.items()}}

@@ -38,6 +38,8 @@ class WristbandState:
         """The wristbands that may have a conflict, with their packed transactions as of their last evaluation."""
         self.aborts_by_tap = _open_ordered_sets(tables, "aborts by tap", AbortRef._make)
         self.aborts_by_record = _open_ordered_sets(tables, "aborts by record", AbortRef._make)
+        self.aborted_credits = _open_ordered_sets(tables, "aborted credits", AbortRef._make)
+        """The positions of ABORTED_CREDIT entries, by wristband id."""
         self.claims = _open_ordered_sets(tables, "reimbursement claims", ReimbursementClaim._make)
         """The claims of tills and the decisions of managers, by wristband id."""
         self.rejected: Table[TapRejection] = tables.open(

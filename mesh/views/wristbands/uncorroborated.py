@@ -7,18 +7,20 @@ double-spent and is blocked. Once the reader is revoked, these rules apply to it
 2. A branch of a double spend that starts with such a tap is invalid: it neither debits nor blocks the wristband. Its
    bar is paid from the suspense account.
 3. Such a tap does not make a reader decline the wristband as rolled back or cloned.
-4. From rules version 4, a branch stays valid if a manager or a till has decided that one of its taps was the guest's.
+4. From rules version 4, a branch stays valid if it was decided to be the guest's, or if it may exceed the offline
+   ceiling. Otherwise losing a reader would give a clone's owner the whole balance a second time.
 
 The rules are applied once, to the otherwise valid taps, so the order of arrival does not matter.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import WristbandAccount, exclude_transactions, index_by_record_read, walk_branch
+from mesh.views.wristbands.history import ReadRecords
 
 _REISSUES = frozenset({int(Operation.REISSUE), MOVED_AWAY, CORRECTED})
 
@@ -35,14 +37,24 @@ def uncorroborated_revoked_taps(counted: Iterable[Transaction], is_revoked: Call
 
 
 def exclude_uncorroborated(
-    account: WristbandAccount, is_revoked: Callable[[int], bool], vouched: Collection[bytes] = ()
+    account: WristbandAccount,
+    is_revoked: Callable[[int], bool],
+    vouched: Callable[[Sequence[Transaction]], bool] | None = None,
 ) -> WristbandAccount:
-    """Return the account without the branches that rule 2 invalidates. `vouched` has the records of rule 4."""
+    """Return the account without the branches that rule 2 invalidates. `vouched` applies rule 4 to a branch."""
     if not account.conflicts:
         return account
     uncorroborated = uncorroborated_revoked_taps(account.history, is_revoked)
     children = index_by_record_read(account.history)
     starts = (txn for branches in account.conflicts for txn in branches.facts if txn in uncorroborated)
     branches = (list(walk_branch(start, children)) for start in starts)
-    gone = {txn for branch in branches if not any(tap.written in vouched for tap in branch) for txn in branch}
+    gone = {txn for branch in branches if not (vouched and vouched(branch)) for txn in branch}
     return exclude_transactions(account, gone) if gone else account
+
+
+def is_vouched_for(guest_records: Collection[bytes], read: ReadRecords, branch: Sequence[Transaction]) -> bool:
+    """Apply rule 4. Only a payout, or a renewal of the limits between two taps, takes a reader beyond the ceiling."""
+    if any(tap.written in guest_records or tap.operation == Operation.PAYOUT for tap in branch):
+        return True
+    taps = [read(tap) for tap in branch if tap.is_posted]
+    return len({tap.allowance_seq for tap in taps}) > 1

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable, KeysView, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
@@ -19,6 +20,7 @@ from typing import Final, TypeAlias
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
+from mesh.entries.aborted_credit import decode_aborted_credit
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
@@ -41,7 +43,7 @@ from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, 
 from mesh.views.wristbands.accounting import apply_rules
 from mesh.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
-from mesh.views.wristbands.history import RecordRead
+from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.packed_transactions import (
     PACKED,
     PARENT_OF_READ,
@@ -149,6 +151,10 @@ class WristbandsView:
                     to_check += self._fold_abort(
                         AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
                     )
+                elif fields[KIND] == Kind.ABORTED_CREDIT:
+                    ref = AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
+                    with suppress(PeerError):
+                        self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
                 elif fields[KIND] == _REIMBURSEMENT:
                     self._fold_reimbursement(number, fields, identifier)
         if self.trust.version != version:
@@ -373,7 +379,7 @@ class WristbandsView:
             return self._account_cache[2]
         transactions = self._transactions(card)
         claims = filter(self._is_claim_valid, self._state.claims.get(card) or ())
-        invalid_ids, read = self._invalid_ids(transactions), partial(_record_read, stored)
+        invalid_ids, read = self._invalid_ids(transactions), partial(_read_records, stored)
         account = apply_rules(rules, transactions, invalid_ids, claims, is_revoked=self._is_revoked, read=read)
         self._account_cache = cache_key, stored, account
         return account
@@ -469,6 +475,10 @@ class WristbandsView:
         aborts = self._state.aborts_by_record.get(written) or ()
         return frozenset(self._logs[abort.log].author.log_key for abort in aborts if not self._is_untrusted(abort))
 
+    def has_aborted_credit(self, card: bytes) -> bool:
+        """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""
+        return not all(map(self._is_untrusted, self._state.aborted_credits.get(card) or ()))
+
     def counted(self) -> set[Transaction]:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
         return {txn for card in self._state.packed for txn in self.account(card).counted}
@@ -517,9 +527,10 @@ class WristbandsView:
         )
 
 
-def _record_read(stored: bytes, txn: Transaction) -> RecordRead:
+def _read_records(stored: bytes, txn: Transaction) -> TapRecords:
     *_, written, parent = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
-    return RecordRead(decode_record(written).seq - 1, parent)
+    record = decode_record(written)
+    return TapRecords(record.seq - 1, parent, record.allowance_seq)
 
 
 def _provable_part(branches: ConflictBranches) -> ConflictBranches | None:

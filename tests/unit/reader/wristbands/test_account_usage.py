@@ -115,3 +115,16 @@ def test_till_takes_no_top_up_that_the_accounts_unsettled_debits_would_block(sit
     new = site.world.chip(0)
     assert b.reissue(chip, new)
     assert not b.perform(new, Operation.TOP_UP, 1000)
+
+
+def test_copy_cannot_spend_a_top_up_that_its_till_aborted(site):
+    a, b = site.readers
+    chip = site.top_up(a, 100)
+    untouched = chip.clone()
+    a.ring(Operation.TOP_UP, 5000)
+    a.hold(chip, away_after_write=True)
+    a.cancel()
+    a.hold(untouched)
+    b.is_online = False
+    assert b.pay(chip, 1), "this write is missing at the till, so it might be a top-up"
+    assert not a.pay(chip, 4000) and a.pay(chip, 100)

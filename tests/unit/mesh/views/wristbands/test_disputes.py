@@ -1,6 +1,7 @@
 """Rules version 4: forks at unposted writes, decisions that last, and credits without a double spend."""
 
 from contextlib import closing
+from dataclasses import replace
 from itertools import permutations
 
 import pytest
@@ -14,7 +15,7 @@ from mesh.commands.cases_text import history_lines, show_lines
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_DECISIONS
-from mesh.entries.wristband_record import key_id, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
 from mesh.views.wristbands.cases import NoProof, NoSuchCase, find_cases, prove_case
 from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.views.wristbands.number import wristband_number
@@ -22,7 +23,7 @@ from mesh.views.wristbands.other_hands import select_dispute
 from mesh.views.wristbands.resolution import CannotResolve, draft_decision
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement
 from tests.cases import BARS, TILL, VENUE, ClonedWristband, Replica, uploads
-from tests.factory import LogWriter, Wristband
+from tests.factory import LogWriter, Wristband, seal
 
 UNBLOCK, CREDIT, WRITE_OFF = CaseAction.UNBLOCK, CaseAction.CREDIT, CaseAction.WRITE_OFF
 SECOND_TILL = VENUE.device("Till B", *TILL.certificate.roles, *BARS[0].certificate.roles)
@@ -177,6 +178,20 @@ def test_unblocked_wristband_keeps_paying_after_its_bar_is_revoked(scene):
     assert scene.replica().accepts(scene.band)
     scene.band.sell(scene.bar_c, 700)
     assert scene.balance(scene.band) == 3300 and scene.replica().accepts(scene.band)
+
+
+@pytest.mark.parametrize(("beyond_ceiling", "balance_minor"), [("payout", 4000), ("renewal", 4000), (None, 9000)])
+def test_revoking_a_lost_till_does_not_return_what_it_took_beyond_the_ceiling(scene, beyond_ceiling, balance_minor):
+    scene.guest.clone().sell(scene.bar_a, 1000)
+    scene.guest.sell(scene.till_b, 2000)
+    operation = Operation.PAYOUT if beyond_ceiling == "payout" else Operation.SALE
+    tap = scene.guest.propose(SECOND_TILL, operation, 3000)
+    if beyond_ceiling == "renewal":
+        renewed = replace(decode_record(tap.written[:RECORD_BYTES]), allowance_seq=2, offline_spent=3000)
+        tap = replace(tap, written=seal(SECOND_TILL, renewed))
+    scene.till_b.append(Kind.TAP, tap.encode())
+    scene.revoke(scene.till_b)
+    assert scene.balance() == balance_minor and bool(scene.cases()) is bool(beyond_ceiling)
 
 
 def test_written_off_wristband_stays_blocked_after_a_revocation(scene):
