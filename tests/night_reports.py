@@ -28,11 +28,13 @@ from mesh.views.night.report import (
     MoneyPlaces,
     NightReport,
     Observer,
+    PendingUpdate,
     Presence,
     Problem,
     SellingDevice,
     Severity,
     TapLatency,
+    ZoneBacklog,
 )
 from tests.programs import PATIENCE_S
 
@@ -71,6 +73,7 @@ def troubled_night():
         for name, zone in (("Bar C", "main"), ("Forest bar", "forest"), ("Lake bar", "forest"))
     ]
     case = double_spend(1)
+    block = PendingUpdate("block", case.wristband, True)
     problems = (
         *map(silence, devices[3:]),
         Problem(
@@ -102,13 +105,17 @@ def troubled_night():
         losses=(Loss("loss", "double_spend", "A clone overspent its wristband.", 650, case.wristband, None),),
         cases=(case,),
         latency=TapLatency(40_211, 59, 74, 108, 152, "Lake bar"),
+        backlogs=(
+            ZoneBacklog("forest", ("Forest bar", "Lake bar"), (block, PendingUpdate("revocation", None, True))),
+            ZoneBacklog("main", ("Bar C",), (replace(block, is_whole_zone=False),)),
+        ),
     )
 
 
 def complete_night():
     report = troubled_night()
     devices = tuple(bar(device.name, device.presence.zone, DeviceState.CLOSED) for device in report.devices)
-    return replace(report, is_complete=True, verdict="All 6 bars are in", problems=(), devices=devices)
+    return replace(report, is_complete=True, verdict="All 6 bars are in", problems=(), devices=devices, backlogs=())
 
 
 def festival_night(bar_name="Bar {}", zone_name="Field {}"):

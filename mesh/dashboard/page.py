@@ -28,7 +28,8 @@ _SIGNS: Final = {
 
 def render_page(report: NightReport) -> str:
     zones = group_by_zone(report)
-    first = _problems(report), sections.cases(report), sections.devices(report, zones), sections.losses(report)
+    urgent = _problems(report), sections.cases(report), sections.backlogs(report)
+    first = *urgent, sections.devices(report, zones), sections.losses(report)
     second = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
     main = tag("main", _money(report), tag("div.column", first, sections.drawers(report)), tag("div.column", second))
     return render([_verdict(report), main])

@@ -1,4 +1,4 @@
-"""The sections below the problems: double spends, devices, latency, gateways, couriers, drawers and losses."""
+"""The sections below the problems: double spends, undelivered updates, devices, couriers, drawers and more."""
 
 from __future__ import annotations
 
@@ -6,8 +6,20 @@ from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
 from mesh.dashboard.text import amount, clock, count, name_list, natural_order
-from mesh.dashboard.zones import Zone, count_states, is_forwarding, lag_by_serial, lamp
-from mesh.views.night.report import Case, Courier, DeviceState, Drawer, Gateway, Loss, NightReport, SellingDevice
+from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, is_forwarding, lag_by_serial, lamp
+from mesh.views.monitoring.urgent_updates import UpdateType
+from mesh.views.night.backlogs import describe_updates
+from mesh.views.night.report import (
+    Case,
+    Courier,
+    DeviceState,
+    Drawer,
+    Gateway,
+    Loss,
+    NightReport,
+    SellingDevice,
+    ZoneBacklog,
+)
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
@@ -59,11 +71,37 @@ def cases(report: NightReport) -> Markup:
             for tap in case.taps
         )
         title = tag("p", tag("b", f"Wristband {case.wristband}"), tag("span", f"case {case.id}"), state, at_risk)
-        return tag("article.case", title, tag("ul", taps))
+        return tag("article.case", title, tag("ul", taps), _block_status(report, case))
 
     ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -case.at_risk_minor))
     content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None is known.")
     return section("cases", "Double spends", content)
+
+
+def _block_status(report: NightReport, case: Case) -> Markup | None:
+    places = [
+        backlog.zone if backlog.zone and update.is_whole_zone else name_list(backlog.bars)
+        for backlog in report.backlogs
+        for update in backlog.updates
+        if (update.type, update.wristband) == (UpdateType.BLOCK, case.wristband)
+    ]
+    if not places:
+        return None
+    return tag("p.block", tag("mark", "Block not confirmed"), " ", name_list(list(dict.fromkeys(places))))
+
+
+def backlogs(report: NightReport) -> Markup | None:
+    def row(backlog: ZoneBacklog) -> Sequence[Content]:
+        needs_courier = any(update.is_whole_zone for update in backlog.updates)
+        zone = tag("mark" if needs_courier else "span", backlog.zone or UNKNOWN_ZONE)
+        return zone, name_list(backlog.bars) or "None heard yet", describe_updates(backlog.updates)
+
+    def table(some: Sequence[ZoneBacklog]) -> Markup:
+        return _table(("Zone", "Bars", "Not known to have"), map(row, some))
+
+    if not report.backlogs:
+        return None
+    return section("backlogs", "Undelivered blocks and decisions", _fold("backlogs", report.backlogs, table))
 
 
 def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:

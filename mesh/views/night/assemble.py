@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
+from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.bars import describe_bar, unsettled_problems
 from mesh.views.night.cases import cases_section
 from mesh.views.night.completeness import NightProgress, measure_nights
@@ -54,6 +55,7 @@ def night_report(
         for device in progress.devices
     ]
     bars = tuple(bar for bar, _ in described)
+    backlogs, backlog_problems = backlogs_section(holdings, presence.devices)
     is_complete = progress.is_complete and all(one.is_complete for one in earlier)
     problems = [
         *case_problems,
@@ -61,6 +63,7 @@ def night_report(
         *(problem for _, problem in described if problem is not None),
         *unsettled_problems(bars),
         *money.problems,
+        *backlog_problems,
         *_night_problems(earlier, bars, number),
     ]
     return NightReport(
@@ -85,6 +88,7 @@ def night_report(
         losses=money.losses,
         cases=cases,
         latency=presence.latency,
+        backlogs=backlogs,
     )
 
 

@@ -200,6 +200,25 @@ class Case:
 
 
 @dataclass(frozen=True, slots=True)
+class PendingUpdate:
+    type: str
+    """One of "block", "revocation", "fork", "decision" and "reissue"."""
+    wristband: str | None
+    """The number of the wristband that it blocks."""
+    is_whole_zone: bool
+    """True if no open bar of the zone is known to have it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ZoneBacklog:
+    """The urgent updates that the open `bars` of a zone are not known to have (docs/spec/updates.md)."""
+
+    zone: str | None
+    bars: tuple[str, ...]
+    updates: tuple[PendingUpdate, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class TapLatency:
     """The duration of whole taps at all readers."""
 
@@ -253,3 +272,4 @@ class NightReport:
     losses: tuple[Loss, ...]
     cases: tuple[Case, ...]
     latency: TapLatency | None
+    backlogs: tuple[ZoneBacklog, ...] = ()

@@ -107,3 +107,11 @@ def test_a_device_that_knows_nothing_has_a_page():
 )
 def test_amounts_follow_the_currency(exponent, minor, text):
     assert amount(replace(troubled_night(), exponent=exponent), minor) == text.replace(" ", "\u202f")
+
+
+def test_case_names_the_zones_and_bars_that_are_not_known_to_have_its_block():
+    page = parse(troubled_night())
+    assert "Block not confirmed forest, Bar C" in text_of(page, "cases")
+    assert "forestForest bar, Lake bar1 wristband block and 1 revocation" in text_of(page, "backlogs")
+    delivered = parse(complete_night())
+    assert "Block not confirmed" not in text_of(delivered, "cases") and delivered.find(".//*[@id='backlogs']") is None

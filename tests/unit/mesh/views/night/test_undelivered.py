@@ -1,5 +1,7 @@
 """Which facts are urgent, and which zones and bars are not known to have them."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from mesh.core.chain import KnownHead, parse_genesis
@@ -15,6 +17,7 @@ from mesh.entries.wristband_record import key_id
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.device_views import DeviceViews
 from mesh.views.monitoring.urgent_updates import UpdateType
+from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.undelivered import find_undelivered, locate_devices
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
@@ -192,3 +195,19 @@ def test_closed_zone_needs_the_update_again_in_the_second_night():
     assert event.lacking() == ((), [])
     Wristband(VENUE, 2).issue(event.log(TILL, start=1), 1000)
     assert event.lacking() == (("forêt",), ["forest bar", "truck"])
+
+
+def test_night_report_asks_for_a_courier_only_while_a_whole_zone_lacks_an_update():
+    event = Event()
+    event.spend_twice()
+
+    def section():
+        event.updates()
+        return backlogs_section(SimpleNamespace(views=event.views, certificate=TILL.certificate), {})
+
+    (backlog,), (problem,) = section()
+    assert (backlog.zone, backlog.bars) == ("forêt", ("forest bar", "truck"))
+    assert problem.text.startswith("Zone forêt is not known to have 1 wristband block.")
+    event.confirm(FOREST)
+    (backlog,), problems = section()
+    assert (backlog.bars, problems) == (("truck",), [])
