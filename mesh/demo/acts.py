@@ -18,6 +18,7 @@ from mesh.demo.event import LOOPBACK, NORTH, SOUTH, DemoEvent, DemoReader, DemoW
 from mesh.demo.phone import PHONE_S_MAX, ZoneProxy, browse, find_browser
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup, event, run
 from mesh.demo.stage import Stage
+from mesh.shell.service.night import read_night
 from mesh.web.qr import qr_text
 
 READERS: Final = ("Till", "Bar A", "Bar B", "Bar C", "Bar D")
@@ -137,7 +138,8 @@ class CloneDemo:
         courier = await self.start_courier()
         self.stage.narrate("The courier copies the north's logs and walks south.")
         await self.walk_until_detected(courier, SOUTH, "Bar C")
-        self.stage.narrate("The courier walks back north with the south's logs.")
+        await self._report_backlog("Bar C", NORTH)
+        self.stage.narrate("The courier walks back north with the proof.")
         await self.walk_until_detected(courier, NORTH, "Bar A")
 
     async def walk_until_detected(self, courier: ChildProcess, zone: str, bar: str) -> None:
@@ -161,6 +163,13 @@ class CloneDemo:
         readers = " and ".join(sorted(tap["reader"] for tap in detection.fields["taps"]))
         self.stage.narrate(f"{bar} detects a DOUBLE SPEND, with signed taps from {readers}.")
 
+    async def _report_backlog(self, bar: str, zone: str) -> None:
+        """Show the reason for the return trip, from the night report of `bar`."""
+        report = await trio.to_thread.run_sync(read_night, self.event.readers[bar].directory)
+        if not any(backlog.zone == zone for backlog in report.backlogs):
+            raise DemoFailed(f"{bar} does not report that the {zone} lacks the block")
+        self.stage.narrate(f"{bar} reports that the {zone} is not known to have the block yet.")
+
     async def _wait_until_synced(self, courier: ChildProcess, readers: tuple[str, ...], since: int) -> None:
         for name in readers:
             await courier.expect(event("in_step", peer=name), f"it is in sync with {name}", since=since)
@@ -178,7 +187,8 @@ class CloneDemo:
         self.stage.narrate("The phone copies the north's logs and moves south.")
         await self._carry_to("Bar C")
         await self.readers["Bar C"].expect(_PHONE_SYNCED, "a phone took its logs")
-        self.stage.narrate("The phone moves back north with the south's logs.")
+        await self._report_backlog("Bar C", NORTH)
+        self.stage.narrate("The phone moves back north with the proof.")
         await self._carry_to("Bar A")
 
     async def _wait_for_phone(self, address: str) -> bool:
