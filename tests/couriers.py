@@ -64,10 +64,10 @@ class Office:
         import_bootstrap(load_identity(self.path(name)), await build_bootstrap(self.directory))
 
     @asynccontextmanager
-    async def running(self, name):
-        """Run a device in a zone of its own."""
-        async with open_device(self.path(name), zone=name) as device, trio.open_nursery() as nursery:
-            phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None))
+    async def running(self, name, zone=None, *, confirms=False):
+        """Run a device, by default in a zone of its own."""
+        async with open_device(self.path(name), zone=zone or name) as device, trio.open_nursery() as nursery:
+            phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None), confirms=confirms)
             (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
             await nursery.start(trio.serve_listeners, phones.handle_connection, [listener])
             yield Place(listener.socket.getsockname()[1], device)
@@ -148,7 +148,7 @@ class Phone(ReleasedPhone):
     async def exchange(self, place):
         here = await place.here()
         self.summaries.pop(here["place"], None)
-        listed = [{"id": summary.id, "zone": summary.zone} for summary in reversed(self.summaries.values())]
+        listed = [{"id": one.id, "zone": one.zone, "place": name} for name, one in reversed(self.summaries.items())]
         plan = await super().exchange(place, summaries=listed, budget=self.budget)
         for name in (
             name for offer in plan["take"] if offer["name"] in self.parcels for name in offer.get("replaces", ())

@@ -2,5 +2,6 @@
 
 A courier is either an enrolled device that replicates as usual while it is carried around (`cli`), or an untrusted
 staff phone that stores encrypted log chunks in its browser (`phone.js`). For phones, read `parcels` (the format),
-`priorities` and `load` (what travels), `exchange` (one visit) and `server` (HTTP). docs/spec/bundle.md is normative.
+`priorities` and `load` (what travels), `errands` (where to), `exchange` (one visit) and `server` (HTTP).
+docs/spec/bundle.md is normative.
 """

@@ -11,11 +11,13 @@ from typing import Any, Final, TypeAlias
 
 from mesh.core.chain import split_batch
 from mesh.core.entry import entry_id
+from mesh.core.kinds import Lane
 from mesh.courier.parcels import TIP_BYTES, ChunkName
-from mesh.courier.snapshot import has_rival_branches
+from mesh.courier.snapshot import LogSnapshot, has_rival_branches
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.ports import BatchSource
 from mesh.replication.frontier import Branch, LogState, Segment
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 
 Stores: TypeAlias = Callable[[bytes], BatchSource]
 """Returns the store that has the log with this id."""
@@ -25,6 +27,7 @@ ENTRY_HEAD_BYTES: Final = 8
 _PARCEL_HEAD_BYTES: Final = 96
 """Upper bound on a parcel's key id, nonce, authentication tag and CBOR headers."""
 _CACHED_MAX: Final = 32_768
+_CACHED_SUMS_MAX: Final = 2048
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +47,8 @@ class ChunkIndex:
         """Names whose last entry is stored."""
         self._received: dict[ChunkName, None] = {}
         self._unservable: dict[ChunkName, None] = {}
+        self._money: dict[tuple[ChunkName, int], tuple[MoneyAtRisk, MoneyAtRisk]] = {}
+        """The sums of partly settled chunks, which every round asks for again."""
 
     def chunk_at(self, stores: Stores, log: LogState, segment: Segment) -> Chunk | None:
         """Return the longest chunk at the start of `segment`, or None if its branch has been merged into another."""
@@ -110,6 +115,18 @@ class ChunkIndex:
             return None
         return [entry for batch in batches for entry in split_batch(batch.count, batch.blob)]
 
+    def split_money(self, stores: Stores, log: LogSnapshot, name: ChunkName) -> tuple[MoneyAtRisk, MoneyAtRisk]:
+        """Return the settled and the unsettled money of a stored chunk."""
+        if log.state.genesis.lane is not Lane.MONEY:
+            return MoneyAtRisk(), MoneyAtRisk()
+        count = max(0, log.settled_seq + 1 - name.first_seq)
+        if (sums := self._money.get((name, count))) is None:
+            entries = self.read(stores, log.state, name) or []
+            sums = sum_money_at_risk(entries[:count]), sum_money_at_risk(entries[count:])
+            if 0 < count < len(entries):
+                _remember(self._money, (name, count), sums, _CACHED_SUMS_MAX)
+        return sums
+
     def mark_received(self, name: ChunkName) -> None:
         """Stop requesting a chunk, even if the node chose not to keep its entries."""
         _remember(self._received, name, None)
@@ -136,7 +153,7 @@ def _id_at(stores: Stores, log: LogState, branch: Branch, seq: int) -> bytes:
     return b"" if batch is None else entry_id(split_batch(batch.count, batch.blob)[0])
 
 
-def _remember(cache: dict[Any, Any], key: object, value: object) -> None:
-    if len(cache) >= _CACHED_MAX:
+def _remember(cache: dict[Any, Any], key: object, value: object, size_max: int = _CACHED_MAX) -> None:
+    if len(cache) >= size_max:
         cache.clear()
     cache[key] = value

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.entry import verify_signature
@@ -21,7 +21,7 @@ from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Frontier, LogState
 from mesh.replication.node import Node
-from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk
 
 ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
@@ -56,6 +56,8 @@ class Offer:
     is_open: bool
     replaces: Sequence[ChunkName]
     """Shorter chunks that the phone can delete once it has this one."""
+    settled_minor: int = 0
+    """The part of an open chunk's money that is already settled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +71,10 @@ class VisitPlan:
     """True if the next plan will list further downloads."""
     leaves_unsettled: bool = False
     """True if the budget has no room for all unsettled money."""
+    settled: Collection[ChunkName] = ()
+    """The phone's chunks of money logs that have no unsettled money."""
+    partly_settled: Mapping[ChunkName, int] = field(default_factory=dict)
+    """The settled amount of each open chunk on the phone that begins with acknowledged entries."""
 
 
 def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores: Stores) -> VisitPlan:
@@ -87,6 +93,9 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
     take = _offer_first_round(logs, downloads, load.replaces, index, stores)
+    money = [name for name in carried if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
+    straddling = (name for name in money if name.first_seq <= logs[name.log_id].settled_seq < name.last_seq)
+    parts = {name: index.split_money(stores, logs[name.log_id], name) for name in straddling if name in stored}
     return VisitPlan(
         # Key chunks usually begin at seq 1, and unlock the others. Any other order costs one more round.
         want=sorted(
@@ -97,6 +106,8 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         drop=sorted(carried - kept),
         has_more=len(take) < len(downloads) or not is_informed,
         leaves_unsettled=load.leaves_unsettled,
+        settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1].has_money)},
+        partly_settled={name: settled.amount_minor for name, (settled, rest) in parts.items() if rest.has_money},
     )
 
 
@@ -133,12 +144,12 @@ def _offer_first_round(
         if size >= ROUND_BYTES_MAX:
             break
         size += chunk.size_bytes
-        log = logs[chunk.name.log_id].state
-        money = sum_money_at_risk((index.read(stores, log, chunk.name) or ()) if log.genesis.lane is Lane.MONEY else ())
-        is_open = money.has_money and not is_settled(logs, chunk.name)
-        offers.append(Offer(chunk, money, tier is Tier.URGENT, is_open, replaces[chunk.name]))
-        if tier is Tier.UNSETTLED and is_open:
-            open_minor[log.log_id] += money.amount_minor
+        settled, unsettled = index.split_money(stores, logs[chunk.name.log_id], chunk.name)
+        is_urgent, is_open = tier is Tier.URGENT, unsettled.has_money
+        settled_minor = settled.amount_minor if is_open else 0
+        offers.append(Offer(chunk, settled + unsettled, is_urgent, is_open, replaces[chunk.name], settled_minor))
+        if tier is Tier.UNSETTLED:
+            open_minor[chunk.name.log_id] += unsettled.amount_minor
     return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))
 
 

@@ -54,7 +54,7 @@ async function visitDevice() {
     await tryWrite((table) => table("about").put(about, "event"));
   }
   if (device.place !== visit.place) remark = "";
-  if (!here || device.place !== visit.place || device.venue !== venue) [visit, state] = [{ place: device.place, sent: new Set() }, ""];
+  if (!here || device.place !== visit.place || device.venue !== venue) [visit, state] = [{ place: device.place, sent: new Set(), changedAt: performance.now() }, ""];
   if (device.venue !== venue) {
     delivered.clear();
     await openVenue(device.venue);
@@ -79,7 +79,7 @@ async function visitDevice() {
 
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
-  const listed = summariesExcept(here.place).map(({ id, zone }) => ({ id, zone }));
+  const listed = summariesExcept(here.place).map(({ id, zone, place }) => ({ id, zone, place }));
   return json(await send("POST", "/carry", JSON.stringify({ phone, names, summaries: listed }), PROCESSING_TIMEOUT_MS));
 }
 
@@ -87,21 +87,34 @@ async function sendInventory() {
 async function executePlan(plan) {
   await markSettled(plan);
   await dropChunks(plan.drop);
+  const hadSummary = Boolean(visit.summary);
+  if (plan.errands && await adoptErrands(plan.errands, here.place, visit.summary)) {
+    Object.assign(visit, { isSynced: false, changedAt: performance.now() });
+  }
   const wanted = new Set(plan.want), asTransfer = (direction) => (chunk) => ({ ...chunk, direction });
   if (here.forwards) await markAll([...carried.values()], ({ name }) => ({ gate: !wanted.has(name) }));
   // The sort is stable, and so keeps each log's chunks in the device's order.
   const uploads = plan.want.map((name) => carried.get(name)).filter(Boolean).sort(byUrgency);
   // Download again the chunks that another device could not decrypt: this one encrypts them under its current key.
   const locked = [...carried.values()].filter((chunk) => chunk.locked && !wanted.has(chunk.name));
-  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked];
+  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked].map(withSettledPart);
   transfers = [...uploads.map(asTransfer("upload")), ...downloads.map(asTransfer("download"))];
 
   const uploaded = await runTransfers("upload", upload);
   if (uploaded || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary(plan);
   const downloaded = await runTransfers("download", download);
+  visit.unconfirmed = plan.unconfirmed;
   const requested = summaries.filter((summary) => plan.want_summaries?.includes(summary.id));
   for (const { id, text } of requested) await send("POST", `/summary/${id}`, text);
-  return uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
+  const mustCheckErrands = !hadSummary && errands.length > 0;
+  return mustCheckErrands || uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
+}
+
+// The phone may know more than the device: that the chunks which an offer replaces are settled.
+function withSettledPart(offer) {
+  const replaced = (offer.replaces ?? []).map((name) => carried.get(name)).filter(Boolean);
+  const known = withoutContained(replaced).reduce((sum, chunk) => sum + chunk.minor - unsettledMinor(chunk), 0);
+  return { ...offer, safeMinor: Math.max(offer.safe_minor ?? offer.safeMinor ?? 0, known) };
 }
 
 // A device asks again for what it has no room for yet. Sending that again is not progress.
@@ -133,7 +146,10 @@ function markSettled(plan) {
   const safe = new Set(plan.safe), isInformed = here.forwards || !plan.want.length;
   return markAll([...carried.values()], (chunk) => {
     if (safe.has(chunk.name)) return { open: false, safe: true };
-    return isInformed && hasMoney(chunk) && !chunk.open ? { open: true, safe: false, gate: false } : null;
+    const safeMinor = plan.partly_safe?.[chunk.name] ?? 0;
+    if (isInformed && hasMoney(chunk) && !chunk.open) return { open: true, safe: false, gate: false, safeMinor };
+    const isCorrection = safeMinor > (chunk.safeMinor ?? 0) || (isInformed && plan.partly_safe);
+    return chunk.open && isCorrection ? { safeMinor } : null;
   });
 }
 
@@ -151,11 +167,11 @@ async function upload(chunk) {
   return isFirstSend(chunk.name);
 }
 
-async function download({ name, bytes, bar, minor, since, open, urgent, replaces = [] }) {
+async function download({ name, bytes, bar, minor, safeMinor, since, open, urgent, replaces = [] }) {
   const parcel = await send("GET", `/parcel/${name}`);
   const replacesCargo = [name, ...replaces].some((other) => carried.has(other) && isCargo(carried.get(other)));
   const spare = (!open || here.forwards) && !replacesCargo;
-  if (!await storeChunk({ venue, name, bytes, bar, minor, since, open, urgent, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
+  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
     visit.leftBehind ||= transfers.some((chunk) => chunk.open);
     transfers = [];
     return false;
@@ -180,6 +196,8 @@ async function fetchSummary(plan) {
   const text = here.summaries ? new TextDecoder().decode(await send("GET", "/summary", null, PROCESSING_TIMEOUT_MS)) : olderSummary(plan);
   await storeSummary(here, text);
   visit.summaryAt = performance.now();
+  visit.summary = summaries[0];
+  if ((await setErrands(errands)).length) Object.assign(visit, { hasDelivered: true, changedAt: performance.now() });
 }
 
 // --- Devices of older releases, which offer everything that they store -----------------------------------------------

@@ -49,7 +49,8 @@ const tryWrite = (work) => inStore("readwrite", work).then(() => true, () => fal
 let phone = "", venue = "", about = {};
 let isFirstUse = false, hasStorage = true;
 // Chunk metadata by name. Flags: open (unsettled), gate (at a gateway), locked (key unknown to a device), and spare
-// (settled or at a gateway when it was downloaded, so its money never depended on this phone).
+// (settled or at a gateway when it was downloaded, so its money never depended on this phone). `safeMinor` is
+// the settled part of an open chunk's amount.
 let carried = new Map();
 let summaries = []; // Newest first.
 const inMemory = new Map(); // The parcels that IndexedDB refused, by name.
@@ -78,6 +79,7 @@ async function openVenue(id) {
   summaries = (await getAll("about", "summary", id)).sort((a, b) => b.taken - a.taken);
   inMemory.clear();
   venue = id;
+  await loadErrands();
 }
 
 const getParcel = async (name) => inMemory.get(name) ?? get("parcels", [venue, name]);
@@ -140,8 +142,8 @@ async function markAll(chunks, changesOf) {
 }
 const mark = (name, changes) => markAll(carried.has(name) ? [carried.get(name)] : [], () => changes);
 
-async function storeSummary({ place, zone }, text) {
-  const summary = { id: randomHex(16), place, zone, text, taken: Date.now() };
+async function storeSummary({ place, zone, sells }, text) {
+  const summary = { id: randomHex(16), place, zone, sells, text, taken: Date.now() };
   summaries = [summary, ...summaries.filter((other) => other.place !== place)];
   const surplus = summaries.splice(SUMMARIES_MAX + 1);
   await tryWrite((table) => {
@@ -160,7 +162,7 @@ async function pack() {
   const chunks = [...carried.values()], parcels = [];
   for (const chunk of chunks) parcels.push(await getParcel(chunk.name));
   const sized = chunks.map((chunk, at) => ({ ...chunk, length: parcels[at]?.byteLength ?? 0 }));
-  const head = JSON.stringify({ tapmesh: "bundle", version: 1, venue, pieces: sized.filter((chunk) => chunk.length) });
+  const head = JSON.stringify({ tapmesh: "bundle", version: 1, venue, errands, pieces: sized.filter((chunk) => chunk.length) });
   return new Blob([head, "\n", ...parcels.filter(Boolean)]);
 }
 
@@ -181,5 +183,6 @@ async function load(file) {
     if (!await (head.venue === venue ? storeChunk : writeChunk)(chunk, parcel)) throw failure("This phone is full");
     count += 1;
   }
+  if (head.venue === venue) await importErrands(head.errands);
   return `${count} chunks were loaded from ${file.name}.`;
 }

@@ -35,7 +35,7 @@ class Tier(IntEnum):
     """The priority classes of a phone's load, most urgent first."""
 
     URGENT = auto()
-    """Revocations, key rotations, and proofs of double spends and forks."""
+    """Revocations, key rotations, proofs, decisions, and the taps that block a wristband."""
     UNSETTLED = auto()
     CONFIGURATION = auto()
     """Managers' control logs."""
@@ -56,7 +56,7 @@ def queues_by_tier(logs: Snapshot, destination: Destination) -> dict[Tier, list[
         tiers = [tier := _tier_of(log)]
         if tier is Tier.TAPS and any(gap.last_seq > log.settled_seq for gap in gaps):
             tiers.append(Tier.UNSETTLED)
-        if log.priority_entries and not log.is_suspect:
+        if _urgent_seqs(log):
             tiers.append(Tier.URGENT)
         for tier in tiers:
             grouped[tier].setdefault(log.author, []).append(log)
@@ -94,10 +94,16 @@ def _ordered_ranges(tier: Tier, log: LogSnapshot, gaps: list[Segment], room: int
     return _cells(gaps, backwards=room > 0)
 
 
+def _urgent_seqs(log: LogSnapshot) -> list[int]:
+    if log.state.genesis.lane is Lane.MONEY:
+        return sorted(log.urgent_seqs)
+    kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.state.genesis) else URGENT_KINDS  # Key chunks have the rest.
+    return [] if log.is_suspect else [entry.seq for entry in log.priority_entries if entry.kind in kinds]
+
+
 def _urgent_ranges(log: LogSnapshot, gaps: list[Segment], room: int) -> Iterator[Segment]:
     """Yield ranges that have urgent entries, newest first. Nearby entries share a range, to save detached segments."""
-    kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.state.genesis) else URGENT_KINDS  # Key chunks have the rest.
-    seqs = [entry.seq for entry in log.priority_entries if entry.kind in kinds]
+    seqs = _urgent_seqs(log)
     for gap in gaps:
         ranges = [[gap.first_seq, gap.first_seq - 1]]
         for seq in (seq for seq in seqs if gap.first_seq <= seq <= gap.last_seq):

@@ -3,7 +3,7 @@
 ====  ==================  ==========================================================================================
 GET   /                   the courier page and its files
 GET   /here               this device's venue and name, and a digest that changes whenever its logs do
-POST  /carry              the phone's inventory; the response lists chunks to upload, download, drop or mark settled
+POST  /carry              the phone's inventory; the response lists chunks to transfer or drop, and where to go next
 GET   /summary            the ranges of logs that this device stores
 POST  /summary/ID         upload another device's summary, to which the inventory refers
 GET   /parcel/NAME        download one chunk
@@ -18,38 +18,40 @@ from __future__ import annotations
 
 import json
 import os
-import re
+from collections.abc import Mapping
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final
 
 import trio
 
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.courier.chunk_source import ChunkSource
-from mesh.courier.exchange import DeviceState, Inventory, Offer, VisitPlan, store_chunk
+from mesh.courier.errands import Errand, plan_errands, prioritise
+from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, store_chunk
 from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.keyring import Keyring
-from mesh.courier.load import LOAD_BYTES_MAX
-from mesh.courier.parcels import BadParcel, ChunkName, UnknownKey, parse_chunk_name
+from mesh.courier.messages import describe_errands, describe_plan, parse_inventory, parse_summary_id
+from mesh.courier.parcels import ChunkName, UnknownKey, parse_chunk_name
 from mesh.courier.pickups import PickupQueue
-from mesh.courier.snapshot import Snapshot, is_settled
-from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, SUMMARY_BYTES_MAX, Summary, SummaryCache
-from mesh.entries.courier_pickup import PHONE_ID_BYTES, encode_pickup
+from mesh.courier.summaries import SUMMARY_BYTES_MAX, Summary, SummaryCache
+from mesh.entries.courier_pickup import encode_pickup
 from mesh.errors import PeerError
 from mesh.limits import CARRIED_INTERVAL_S, PHONES_CONNECTIONS_MAX
 from mesh.shell.devices.sealed_keys import load_link_seed
 from mesh.shell.net.network import Endpoint
+from mesh.shell.service.confirmations import bars_in_sync, confirm_updates, read_updates
 from mesh.shell.service.program import Program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
+from mesh.views.night.undelivered import find_undelivered, locate_devices
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from mesh.web.server import serve_client
 
 FILES: Final = {"/": "phone.html"} | {
-    f"/{name}": name for name in ("phone.css", "phone_storage.js", "phone_view.js", "phone.js")
+    f"/{name}": name for name in ("phone.css", "phone_storage.js", "phone_errands.js", "phone_view.js", "phone.js")
 }
 ACCESS_POINT_HOSTNAME: Final = "carry.internal"
 """The DNS name that every access point may use in addition to its address."""
@@ -58,7 +60,6 @@ REQUEST_BYTES_MAX: Final = SUMMARY_BYTES_MAX
 _LISTEN_RETRY_S: Final = 5.0
 _PARCEL_PATH: Final = "/parcel/"
 _SUMMARY_PATH: Final = "/summary/"
-_SUMMARY_ID: Final = re.compile(r"[0-9a-f]{32}")
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
 _NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
 _KEY_ALERT: Final = Alert(
@@ -73,7 +74,7 @@ async def serve_phones(program: Program, at: Endpoint) -> None:
     listeners = await _listen(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
     program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
-    server = PhoneServer(program)
+    server = PhoneServer(program, confirms=program.options.heartbeats)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.log_pickups)
         await trio.serve_listeners(server.handle_connection, listeners, handler_nursery=nursery)
@@ -93,10 +94,10 @@ async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
 
 
 class PhoneServer:
-    """The courier endpoints of one running device."""
+    """The courier endpoints of one running device. If it `confirms`, it signs CONFIRMATION entries during a visit."""
 
-    def __init__(self, program: Program) -> None:
-        self._program, self._device = program, program.device
+    def __init__(self, program: Program, *, confirms: bool = False) -> None:
+        self._program, self._device, self._confirms = program, program.device, confirms
         self.chunks = ChunkSource(program.device)
         self._files = load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES)
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
@@ -144,7 +145,7 @@ class PhoneServer:
         if request.method == "POST" and request.path.startswith(_PARCEL_PATH):
             return await self._receive_parcel(parse_chunk_name(request.path.removeprefix(_PARCEL_PATH)), request.body)
         if request.method == "POST" and request.path.startswith(_SUMMARY_PATH):
-            self._summaries.put(_parse_summary_id(request.path.removeprefix(_SUMMARY_PATH)), request.body)
+            self._summaries.put(parse_summary_id(request.path.removeprefix(_SUMMARY_PATH)), request.body)
             return _NO_CONTENT
         return error_response(HTTPStatus.METHOD_NOT_ALLOWED, "this method is not allowed for this path")
 
@@ -161,6 +162,7 @@ class PhoneServer:
             "place": device.certificate.name,
             "zone": device.node.zone,
             "forwards": Role.GATEWAY in device.certificate.roles,
+            "sells": bool(SELLING & device.certificate.roles),
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
             "summaries": True,
@@ -168,27 +170,37 @@ class PhoneServer:
         }
 
     async def _plan_visit(self, body: bytes) -> dict[str, Json]:
-        phone, names, zones, budget_bytes = await trio.to_thread.run_sync(_parse_inventory, body)
-        self._device.neighbours.on_phone(phone, trio.current_time())
-        summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in zones.items()}
-        logs = await self.chunks.snapshot()
+        request = await trio.to_thread.run_sync(parse_inventory, body)
+        self._device.neighbours.on_phone(request.phone, trio.current_time())
+        summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in request.summaries.items()}
+        errands, described = await self._plan_errands(request.visited)
+        logs = prioritise(await self.chunks.snapshot(), errands)
         state = DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
-        plan = await self.chunks.plan(state, Inventory(names, list(summaries.values()), budget_bytes))
+        plan = await self.chunks.plan(state, Inventory(request.names, list(summaries.values()), request.budget_bytes))
         if plan.has_more and not summaries:
             self._partial_plans += 1
-        money = [name for name in names if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
-        settled = {name for name in money if is_settled(logs, name)}
-        if money:
-            self._track_money(phone, plan, set(money) - settled)
-        return {
-            "want": [str(name) for name in plan.want],
-            "take": [_describe_offer(offer, logs) for offer in plan.take],
-            "drop": [str(name) for name in plan.drop],
-            "safe": [str(name) for name in settled],
-            "want_summaries": [key for key, summary in summaries.items() if summary.text is None],
-            "more": plan.has_more,
-            "left_behind": plan.leaves_unsettled,
-        }
+        known = (name for name in request.names if name.log_id in logs)
+        if money := {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}:
+            self._track_money(request.phone, plan, money.difference(plan.settled))
+        missing_summaries = [key for key, summary in summaries.items() if summary.text is None]
+        return describe_plan(plan, logs) | described | {"want_summaries": missing_summaries}
+
+    async def _plan_errands(self, visited: Mapping[str, str]) -> tuple[list[Errand], dict[str, Json]]:
+        """Return the errands of a phone that has visited these devices and zones, and their description."""
+        device, views = self._device, self._device.views
+        updates = await read_updates(device)
+        holders = bars_in_sync(device)
+        if self._confirms:  # The phone takes the confirmation along, however short its visit is.
+            await confirm_updates(device, updates)
+        with views.changing:
+            observed = {one.serial: visited[one.name] for one in views.devices.all() if one.name in visited}
+            observed |= {peer.peer.serial: peer.zone for peer in device.node.status(trio.current_time()).peers}
+            zones = locate_devices(views, observed | {device.certificate.serial: device.node.zone})
+            undelivered = find_undelivered(views, updates, zones, {bar.serial for bar in holders})
+            gateways = [one.serial for one in views.devices.all() if Role.GATEWAY in one.roles]
+            gates = {zones[serial] for serial in gateways if serial in zones and serial not in views.trust.revocations}
+        errands = plan_errands(undelivered, zones, visited, gates)
+        return errands, describe_errands(errands, undelivered, zones)
 
     async def _send_parcel(self, name: ChunkName) -> Response:
         contents = await self.chunks.read(name)
@@ -245,20 +257,6 @@ class PhoneServer:
             await trio.sleep(CARRIED_INTERVAL_S)
 
 
-def _describe_offer(offer: Offer, logs: Snapshot) -> dict[str, Json]:
-    name = offer.chunk.name
-    return {
-        "name": str(name),
-        "bytes": offer.chunk.size_bytes,
-        "bar": logs[name.log_id].state.genesis.certificate.name,
-        "minor": offer.money.amount_minor,
-        "since": offer.money.oldest_ms,
-        "open": offer.is_open,
-        "urgent": offer.is_urgent,
-        "replaces": [str(replaced) for replaced in offer.replaces],
-    }
-
-
 def _is_allowed_host(host: str) -> bool:
     """Accept only IP addresses and known names in the Host header, to prevent DNS rebinding."""
     name = host.rsplit(":", 1)[0] if not host.endswith("]") else host
@@ -267,29 +265,6 @@ def _is_allowed_host(host: str) -> bool:
     except ValueError:
         return name in {ACCESS_POINT_HOSTNAME, "localhost"}
     return True
-
-
-def _parse_inventory(body: bytes) -> tuple[bytes, set[ChunkName], dict[str, str], int]:
-    """Return the phone's id, its chunks, the zones of its summaries by id, and its budget in bytes."""
-    try:
-        inventory = json.loads(body)
-        phone, names = bytes.fromhex(inventory["phone"]), inventory["names"]
-        summaries = inventory.get("summaries", [])[:SUMMARIES_PER_PHONE_MAX]
-        zones = {_parse_summary_id(summary["id"]): str(summary["zone"]) for summary in summaries}
-        budget_bytes = inventory.get("budget", LOAD_BYTES_MAX)
-    except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise BadParcel("the request must be a JSON object with 'phone', 'names' and optional 'summaries'") from error
-    if len(phone) != PHONE_ID_BYTES or not isinstance(names, list):
-        raise BadParcel(f"'phone' must have {PHONE_ID_BYTES} bytes, and 'names' must be a list")
-    if type(budget_bytes) is not int or budget_bytes < 0:
-        raise BadParcel("'budget' must be a number of bytes")
-    return phone, {parse_chunk_name(str(name)) for name in names}, zones, min(budget_bytes, LOAD_BYTES_MAX)
-
-
-def _parse_summary_id(text: str) -> str:
-    if not _SUMMARY_ID.fullmatch(text):
-        raise BadParcel("a summary's id must be 32 hexadecimal digits")
-    return text
 
 
 def _json_response(content: dict[str, Json]) -> Response:

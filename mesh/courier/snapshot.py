@@ -23,6 +23,8 @@ class LogSnapshot:
     is_suspect: bool = False
     """True if the author is revoked or over quota."""
     priority_entries: tuple[PriorityEntry, ...] = ()
+    urgent_seqs: frozenset[int] = frozenset()
+    """The entries of updates that a zone still lacks (:mod:`mesh.courier.errands`)."""
 
     @property
     def author(self) -> int:

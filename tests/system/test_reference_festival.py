@@ -133,7 +133,7 @@ class Evening:
         page = self.phone.open()
         self.finish_visit(page, DeviceName.FAR_BAR, "TO THE GATE")
         self.phone.walk(MAIN_ZONE)
-        self.finish_visit(page, DeviceName.GATEWAY, "ARRIVED")
+        self.finish_visit(page, DeviceName.GATEWAY, f"GO TO {FAR_ZONE}")
         self.phone.walk(FAR_ZONE)
         self.finish_visit(page, DeviceName.FAR_BAR, "ARRIVED")
         self.phone.walk()

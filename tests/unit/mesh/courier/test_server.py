@@ -100,6 +100,7 @@ async def test_cross_origin_post_is_refused(server: Server) -> None:
         b'{"phone": "00112233aabbccdd", "names": [], "summaries": [{"id": "../own.db", "zone": ""}]}',
         b'{"phone": "00112233aabbccdd", "names": [], "budget": -1}',
         b'{"phone": "00112233aabbccdd", "names": [], "budget": "all"}',
+        json.dumps({"phone": PHONE, "names": [], "summaries": [{"id": "0" * 32, "zone": "\n", "place": "A"}]}).encode(),
         b"[" * 100_000,
     ],
 )

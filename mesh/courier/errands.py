@@ -1,0 +1,64 @@
+"""Where a phone still has to take the urgent updates (docs/spec/updates.md). No I/O.
+
+A phone is sent to each zone that lacks an update. It is sent to a single bar only if it has been there before: that bar
+may depend on phones. Any other bar is probably switched off, and a courier could do nothing for it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from mesh.courier.snapshot import Snapshot
+from mesh.views.monitoring.urgent_updates import UrgentUpdate
+from mesh.views.night.undelivered import UndeliveredUpdate
+
+ERRANDS_MAX: Final = 256
+"""Further updates are listed once these have been delivered."""
+
+
+class Stop(NamedTuple):
+    """A whole zone, or one `bar` in it."""
+
+    zone: str
+    bar: str | None = None
+    gate: bool = False
+    """True for a whole zone with a gateway, where the phone's money has to go anyway."""
+
+
+@dataclass(frozen=True, slots=True)
+class Errand:
+    update: UrgentUpdate
+    stops: tuple[Stop, ...]
+
+
+def plan_errands(
+    undelivered: Iterable[UndeliveredUpdate], zones: Mapping[int, str], visited: Collection[str], gates: Collection[str]
+) -> list[Errand]:
+    """Return the errands of a phone that has `visited` the devices with these names.
+
+    `zones` has the zone of each device by serial, and `gates` the zones with a gateway.
+    """
+    errands = []
+    for item in undelivered:
+        on_route = (
+            Stop(zones[bar.serial], bar.name) for bar in item.bars if bar.name in visited and bar.serial in zones
+        )
+        whole_zones = (Stop(zone, gate=zone in gates) for zone in item.zones)
+        stops = (*whole_zones, *(stop for stop in on_route if stop.zone not in item.zones))
+        if stops and item.update.entries:
+            errands.append(Errand(item.update, stops))
+    return errands[:ERRANDS_MAX]
+
+
+def prioritise(logs: Snapshot, errands: Sequence[Errand]) -> Snapshot:
+    """Return the snapshot with the errands' entries marked as urgent."""
+    seqs: defaultdict[bytes, set[int]] = defaultdict(set)
+    for log_id, seq in (entry for errand in errands for entry in errand.update.entries):
+        seqs[log_id].add(seq)
+    marked = {
+        log_id: replace(logs[log_id], urgent_seqs=frozenset(seqs[log_id])) for log_id in seqs.keys() & logs.keys()
+    }
+    return {**logs, **marked}

@@ -1,0 +1,73 @@
+"use strict";
+// Errands: the urgent updates on this phone, and the zones or bars that still lack them (docs/spec/updates.md).
+// Devices assign them. The phone crosses off a stop once the summary of a device there shows the update's entries.
+
+const UPDATE_NOUNS = {
+  block: "wristband block", revocation: "revocation", fork: "fork proof", decision: "case decision", reissue: "wristband replacement",
+};
+
+// Each is { id, type, entries: [{ log, seq }], stops: [{ zone, bar, gate }], source }. A stop without a bar is a whole zone.
+let errands = [];
+
+async function loadErrands() {
+  errands = await get("about", ["errands", venue]).catch(() => null) ?? [];
+}
+
+function summaryHas({ text }, { log, seq }) {
+  for (let at = text.indexOf(`${log}.`); at >= 0; at = text.indexOf(`${log}.`, at + 1)) {
+    const { first, last } = parseName(text.slice(at, text.indexOf("\n", at)));
+    if (first <= seq && seq <= last) return true;
+  }
+  return false;
+}
+
+const hasUpdate = (summary, errand) => errand.entries.every((entry) => summaryHas(summary, entry));
+
+// A gateway does not stand for its zone, because it reports on the zone's bars itself. Older releases cannot do that.
+const isAtStop = (device, stop) => stop.bar ? device.place === stop.bar : device.zone === stop.zone && device.sells !== false;
+
+// Stores the errands that have stops left, and returns the stops that were crossed off.
+async function setErrands(candidates) {
+  const served = [], before = JSON.stringify(errands);
+  errands = candidates.flatMap((errand) => {
+    const isServed = (stop) => summaries.some((summary) => isAtStop(summary, stop) && hasUpdate(summary, errand));
+    const stops = errand.stops.filter((stop) => !isServed(stop));
+    served.push(...errand.stops.filter((stop) => !stops.includes(stop)));
+    return stops.length ? [{ ...errand, stops }] : [];
+  });
+  if (JSON.stringify(errands) !== before) await tryWrite((table) => table("about").put(errands, ["errands", venue]));
+  return served;
+}
+
+// Takes over the errands that a device lists, and returns true if one is new. The device decides about every update that
+// it has, because it may know of other couriers. `summary` must be older than its list, or undefined.
+async function adoptErrands(listed, source, summary) {
+  const known = new Set(errands.map(({ id }) => id)), ids = new Set(listed.map(({ id }) => id));
+  const unaffected = errands.filter((errand) => !ids.has(errand.id) && !(summary && hasUpdate(summary, errand)));
+  await setErrands([...listed.map((errand) => ({ ...errand, source })), ...unaffected]);
+  return errands.some(({ id }) => !known.has(id));
+}
+
+// Adds the errands of a bundle file, which may be malformed.
+function importErrands(listed) {
+  const isEntry = (entry) => typeof entry?.log === "string" && Number.isInteger(entry.seq);
+  const isStop = (stop) => typeof stop?.zone === "string";
+  const isListOf = (items, isItem) => Array.isArray(items) && items.every(isItem);
+  const isErrand = (errand) => isListOf(errand?.entries, isEntry) && isListOf(errand.stops, isStop);
+  const isNew = (errand) => errands.every(({ id }) => id !== errand.id);
+  return setErrands([...errands, ...isListOf(listed, isErrand) ? listed.filter(isNew) : []]);
+}
+
+// Returns [name, errands] for each place to go, the one with the most errands first.
+function destinations() {
+  const byName = new Map();
+  for (const errand of errands) {
+    for (const name of errand.stops.map(({ zone, bar }) => bar ?? zone)) byName.set(name, [...byName.get(name) ?? [], errand]);
+  }
+  return [...byName].sort(([a, first], [b, second]) => second.length - first.length || a.localeCompare(b));
+}
+
+function describeUpdates(some) {
+  const types = new Set(some.map(({ type }) => type)), noun = (types.size === 1 && UPDATE_NOUNS[some[0].type]) || "urgent update";
+  return some.length === 1 ? `1 ${noun}` : `${some.length} ${noun}s`;
+}

@@ -1,0 +1,106 @@
+"""The courier page's instructions in Chromium. The page is loaded from files, and each test sets its state."""
+
+import json
+import re
+
+import pytest
+
+from tests.chromium import Chromium
+from tests.programs import TREE
+
+pytestmark = pytest.mark.full
+LOG = "ab" * 16
+HAS_UPDATE, LACKS_UPDATE = (f"{LOG}.0.{last}.{'0' * 16}\n" for last in (7, 6))
+LONG_NAME = "Campsite behind the second stage"
+SALES = {
+    "name": f"{LOG}.1.5.{'0' * 16}",
+    "bar": "Forest Bar",
+    "minor": 7500,
+    "safeMinor": 4550,
+    "open": True,
+    "taken": 0,
+}
+IS_CUT_OFF = """[...document.querySelectorAll('.word, .say, .rows')].some((one) => one.scrollWidth > one.clientWidth)
+  || element('.say').scrollHeight > element('.say').clientHeight + 2"""
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory, require_program):
+    with Chromium(require_program("chromium"), tmp_path_factory.mktemp("profile")) as started:
+        yield started
+
+
+@pytest.fixture
+def page(browser, tmp_path):
+    html = (TREE / "mesh/courier/phone.html").read_text(encoding="utf-8")
+    html = re.sub(r'"/(phone[\w.]+)"', rf'"{(TREE / "mesh/courier").as_uri()}/\1"', html)
+    (tmp_path / "phone.html").write_text(html.replace('"/look.css', f'"{TREE.as_uri()}/mesh/web/look.css'), "utf-8")
+    page = browser.open((tmp_path / "phone.html").as_uri(), 390, 844)
+    page.call("Page.bringToFront")
+    page.until("misses > 0")
+    page.run("visitDevice = () => new Promise(() => {}); isFirstUse = false; about = { currency: 'EUR' }")
+    page.run(f"openVenue({tmp_path.name!r})")
+    return page
+
+
+def errand(*stops, name="a", kind="block"):
+    return {"id": name, "type": kind, "entries": [{"log": LOG, "seq": 7}], "stops": list(stops), "source": "Gate"}
+
+
+def arrive(page, place, zone, summary, *, waited_ms=60_000, **device):
+    page.run(f"""(async () => {{
+      here = {json.dumps({"place": place, "zone": zone, "can_seal": True, **device})};
+      visit = {{ isSynced: true, changedAt: performance.now() - {waited_ms} }};
+      await storeSummary(here, {json.dumps(summary)});
+      await setErrands(errands);
+    }})()""")
+
+
+def shown(page, picture):
+    page.run("render()")
+    page.picture(picture)
+    assert not page.run(IS_CUT_OFF)
+    return page.run("['#word', '#sum', '#say'].map((part) => element(part).textContent)")
+
+
+def test_page_names_every_stop_and_keeps_the_money_in_view(page, tmp_path):
+    stops = {"zone": LONG_NAME}, {"zone": "<b>lake</b>"}, {"zone": "main", "bar": "Food Truck"}
+    page.run(f"setErrands({json.dumps([errand(*stops), errand(stops[0], name='b', kind='decision')])})")
+    page.run(f"carried.set('sales', {json.dumps(SALES)})")
+    word, _, say = shown(page, tmp_path / "three-stops.png")
+    assert word == f"GO TO {LONG_NAME}"
+    assert "2 urgent updates" in say and "Then go to <b>lake</b> and Food Truck." in say and "to the gate too" in say
+
+    page.run(f"setErrands({json.dumps([errand({'zone': 'main', 'gate': True})])})")
+    assert shown(page, tmp_path / "gate.png") == [
+        *("TO THE GATE", "29.50"),
+        "Take these sales and 1 wristband block to the gate in main now.",
+    ]
+
+
+def test_stop_is_crossed_off_only_by_a_bar_that_has_the_update(page, tmp_path):
+    page.run(f"setErrands({json.dumps([errand({'zone': 'forest'})])})")
+    arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False, waited_ms=0)
+    assert shown(page, tmp_path / "waiting.png")[0] == "Updating: stay here"
+    arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False)
+    assert shown(page, tmp_path / "to-a-bar.png")[0] == "GO TO forest"
+    arrive(page, "Forest Bar", "forest", LACKS_UPDATE, sells=True)
+    word, _, say = shown(page, tmp_path / "go-back.png")
+    assert word == "GO BACK" and "again at Gate" in say
+    arrive(page, "Bar of an older release", "forest", HAS_UPDATE)
+    page.run("visit.unconfirmed = [{ bar: 'Spare 1' }]")
+    assert shown(page, tmp_path / "unconfirmed.png")[0] == "Nothing to carry"
+    assert "Spare 1" in page.run("element('#remark').textContent")
+
+
+def test_device_cancels_an_errand_only_if_it_has_the_update(page):
+    page.run(f"setErrands({json.dumps([errand({'zone': 'forest'})])})")
+    for summary, left in ((None, 1), ({"text": LACKS_UPDATE}, 1), ({"text": HAS_UPDATE}, 0)):
+        assert page.run(f"adoptErrands([], 'Gate', {json.dumps(summary)}).then(() => errands.length)") == left
+
+
+def test_errands_move_with_a_file_and_malformed_ones_are_ignored(page):
+    listed = [errand({"zone": "forest"})]
+    page.run(f"setErrands({json.dumps(listed)})")
+    assert page.run("pack().then((file) => setErrands([]).then(() => load(file))).then(() => errands)") == listed
+    assert page.run("importErrands([{ id: 'b', entries: 7 }, null]).then(loadErrands).then(() => errands)") == listed
