@@ -9,7 +9,7 @@ duplicated; only their signatures are trusted. Without an archive, pass --rules=
 older version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
-reading at `audit`. `sales_audit.py` implements sales.md.
+reading at `audit`. `history_audit.py` implements disputes.md, and `sales_audit.py` sales.md.
 """
 
 from __future__ import annotations
@@ -34,13 +34,15 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
 sys.path.append(str(Path(__file__).parent))  # This file may be loaded by its path.
+import history_audit
 import sales_audit
+from history_audit import PAYOUT, REFUND, REISSUE, SALE, VOID, Decision, History, Reimbursement, TopUpCredit
 
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, FORK_PROOF, REVOCATION, CATALOGUE, TAP, ABORT, REIMBURSEMENT = 0, 1, 2, 9, 16, 17, 21
-SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION = 23, 24, 26, 30
+SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 CONTROL, MONEY = 0, 1
-ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
+LATEST_RULES = 4
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
 
 # Schemas of CBOR values. A range matches an integer in it, a number matches a byte string of that length, and a slice
@@ -54,6 +56,7 @@ TAP_BODY = (16, range(7), AMOUNT, slice(0, 128), slice(1, 128), 32)
 ABORT_BODY = (16, 32)
 REIMBURSEMENT_BODY = (8, 16, 16, range(1, 2**31))
 DECISION_BODY = (8, {0, 16}, range(1, 2**32), range(3), {0, 16}, SEQ, AMOUNT, AMOUNT, [16])
+TOP_UP_CREDIT_BODY = (8, 4, range(1, 2**31), AMOUNT, range(1, 2**32))
 SIGNED, NULL = range(1 - 2**31, 2**31), type(None)
 LINE = (range(4), SEQ, SIGNED, SIGNED, AMOUNT, SEQ, {range(10001), NULL}, SIGNED, {SIGNED, NULL})
 ORDER = ({0, 32}, SEQ, SEQ, int, [LINE])
@@ -208,9 +211,9 @@ def parse_valid(parser: Callable[..., Any], inputs: Iterable[tuple[Any, ...]]) -
         yield arguments, value
 
 
-def select_entries(logs: dict[bytes, Log], lane: int, kind: int) -> list[tuple[Entry, Log]]:
-    """Return the entries of one lane and kind, sorted by id so that the result is independent of input order."""
-    found = [(entry, log) for log in logs.values() if log.lane == lane for entry in log.entries if entry.kind == kind]
+def select_entries(logs: dict[bytes, Log], lane: int, *kinds: int) -> list[tuple[Entry, Log]]:
+    """Return a lane's entries of these kinds, sorted by id so that the result is independent of input order."""
+    found = [(entry, log) for log in logs.values() if log.lane == lane for entry in log.entries if entry.kind in kinds]
     return sorted(found, key=lambda pair: pair[0].id)
 
 
@@ -347,15 +350,36 @@ class Ledger:
     registers: dict[Device, sales_audit.Register] = field(default_factory=dict)
     double_spends: dict[tuple[bytes, bytes], list[Tap]] = field(default_factory=dict)
     """The taps that consumed a record, by (wristband, record hash prefix)."""
+    forks: dict[tuple[bytes, bytes], list[Tap]] = field(default_factory=dict)
+    """The same, including links (disputes.md). A link is represented by the stored tap whose id it has."""
+    claimed: set[tuple[bytes, bytes]] = field(default_factory=set)
+    """The records at which a claim can make a case without a double spend."""
 
 
 def parse_abort(entry: Entry, _: Log) -> Any:
     return parse(entry.body, ABORT_BODY)
 
 
-def parse_reimbursement(entry: Entry, log: Log) -> Any:
+def parse_reimbursement(entry: Entry, log: Log) -> Reimbursement:
     require("till" in log.device.roles)
-    return parse(entry.body, REIMBURSEMENT_BODY)
+    return Reimbursement(*parse(entry.body, REIMBURSEMENT_BODY))
+
+
+def parse_decision(entry: Entry, log: Log) -> Decision:
+    require("manager" in log.device.roles)
+    decision = Decision(*parse(entry.body, (*DECISION_BODY, [16]) if entry.kind == CASE_RULING else DECISION_BODY))
+    require(1 <= len(decision.seen) <= 1024 and decision.seen == sorted(set(decision.seen) - {decision.kept}))
+    require(bool(decision.kept) or decision.action == decision.amount == 0)
+    if entry.kind == CASE_RULING:
+        require(bool(decision.kept and decision.own) and decision.own == sorted({*decision.own} & {*decision.seen}))
+    return decision
+
+
+def parse_top_up_credit(entry: Entry, log: Log) -> TopUpCredit:
+    require("manager" in log.device.roles)
+    credit = TopUpCredit(*parse(entry.body, TOP_UP_CREDIT_BODY))
+    require(credit.times * credit.amount < 2**31)
+    return credit
 
 
 class Aborts:
@@ -386,7 +410,7 @@ def parse_root(root: bytes) -> bytes:
     return public_key.public_bytes_raw()
 
 
-def audit(root: bytes, data: Iterable[bytes], rules: int = 3, withheld: Iterable[Entry] = ()) -> Ledger:
+def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withheld: Iterable[Entry] = ()) -> Ledger:
     """Compute the accounts from a root certificate (PEM), raw entries and the venue's version of the money rules.
 
     `withheld` are an archive's placeholders for control entries with secrets. They only link their chains.
@@ -406,10 +430,14 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = 3, withheld: Iterable
     )
     unaborted = [tap for tap in taps if not aborts.is_aborted(tap.entry, tap.log, tap.id)]
     valid_taps = Deduplicator().admit([tap for tap in unaborted if tap.entry.id in trusted])
-    if rules > 1:
+    claims = read_claims(logs, trusted, aborts, rules)
+    if rules >= 4:
+        trusted -= review_histories(valid_taps, taps, revoked, claims)
+    elif rules >= 2:
         trusted -= find_uncorroborated(valid_taps, revoked)
     deduplicator = Deduplicator()
-    for tap in deduplicator.admit([tap for tap in valid_taps if tap.entry.id in trusted]):
+    valid_taps = deduplicator.admit([tap for tap in valid_taps if tap.entry.id in trusted])
+    for tap in valid_taps:
         post(ledger, tap, "card_liability")
         for wristband, (change, consumed) in tap.sides.items():
             ledger.balances[wristband] += change
@@ -422,26 +450,93 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = 3, withheld: Iterable
     payments = {tap.entry.id for tap in taps if tap.operation in (SALE, VOID, REFUND)}
     aborted = payments - {tap.entry.id for tap in unaborted}
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
-
-    def valid_claims(parser: Callable[[Entry, Log], Any], lane: int, kind: int) -> list[Any]:
-        return [
-            claim
-            for (entry, log), claim in parse_valid(parser, select_entries(logs, lane, kind))
-            if entry.id in trusted and not aborts.is_aborted(entry, log, entry.id[:16])
-        ]
-
-    decisions = valid_claims(parse_decision, CONTROL, CASE_DECISION) if rules > 2 else []
-    apply_reimbursements(ledger, valid_claims(parse_reimbursement, MONEY, REIMBURSEMENT), decisions)
+    if rules >= 4:
+        apply_claims(ledger, build_histories(valid_taps, taps), claims)
+    else:
+        apply_reimbursements(ledger, claims)
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
-    taps_of = defaultdict(list)
-    for tap in taps:
-        for wristband in tap.sides:
-            taps_of[wristband].append(tap)
+    ledger.forks = ledger.double_spends | ledger.forks
+    taps_of = group_taps(taps)
     for wristband, balance in ledger.balances.items():
         ledger.accounts["card_liability"] -= max(0, balance)
         if balance < 0:
             ledger.accounts["suspense" if has_gap(wristband, taps_of[wristband], aborts) else "loss"] -= balance
     return ledger
+
+
+@dataclass
+class Claims:
+    """The valid entries that can credit an account, each list in the order in which it applies."""
+
+    reimbursements: list[Reimbursement]
+    decisions: list[Decision]
+    top_up_credits: list[TopUpCredit]
+
+    def of(self, wristband: bytes) -> Claims:
+        return Claims(
+            [claim for claim in self.reimbursements if claim.wristband == wristband],
+            [decision for decision in self.decisions if decision.wristband == wristband],
+            [credit for credit in self.top_up_credits if credit.wristband == wristband],
+        )
+
+
+def read_claims(logs: dict[bytes, Log], trusted: set[bytes], aborts: Aborts, rules: int) -> Claims:
+    def read(parser: Callable[[Entry, Log], Any], lane: int, first_rules: dict[int, int]) -> list[Any]:
+        return [
+            claim
+            for (entry, log), claim in parse_valid(parser, select_entries(logs, lane, *first_rules))
+            if rules >= first_rules[entry.kind] and entry.id in trusted
+            if not aborts.is_aborted(entry, log, entry.id[:16])
+        ]
+
+    return Claims(
+        read(parse_reimbursement, MONEY, {REIMBURSEMENT: 1}),
+        history_audit.effective_decisions(read(parse_decision, CONTROL, {CASE_DECISION: 3, CASE_RULING: 4})),
+        read(parse_top_up_credit, CONTROL, {TOP_UP_CREDIT: 4}),
+    )
+
+
+def group_taps(taps: list[Tap]) -> defaultdict[bytes, list[Tap]]:
+    """Group taps by wristband, in order of entry id."""
+    groups = defaultdict(list)
+    for tap in sorted(taps, key=lambda tap: tap.entry.id):
+        for wristband in tap.sides:
+            groups[wristband].append(tap)
+    return groups
+
+
+def build_histories(valid_taps: list[Tap], stored_taps: list[Tap]) -> dict[bytes, History]:
+    valid = group_taps(valid_taps)
+    return {
+        wristband: History(wristband, valid[wristband], taps) for wristband, taps in group_taps(stored_taps).items()
+    }
+
+
+def review_histories(valid_taps: list[Tap], stored_taps: list[Tap], revoked: set[int], claims: Claims) -> set[bytes]:
+    """Remove unfounded reimbursements from `claims`, and return the entry ids of uncorroborated taps (rules 4)."""
+    histories = build_histories(valid_taps, stored_taps)
+    if_all_valid = build_histories(Deduplicator().admit(stored_taps), stored_taps)
+    forked = {one.wristband for one in (*histories.values(), *if_all_valid.values()) if one.double_spends()}
+    claims.reimbursements = [claim for claim in claims.reimbursements if claim.wristband in forked]
+    invalid = set[bytes]()
+    for wristband in forked:
+        own = claims.of(wristband)
+        invalid |= history_audit.find_uncorroborated(histories[wristband], revoked, own.reimbursements, own.decisions)
+    return invalid
+
+
+def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims) -> None:
+    """Record the double spends, and credit disputed taps and missing top-ups (rules 4)."""
+    for wristband in histories.keys() | {credit.wristband for credit in claims.top_up_credits}:
+        history, own = histories.get(wristband) or History(wristband, [], []), claims.of(wristband)
+        for consumed, steps in history.double_spends().items():
+            ledger.forks[wristband, consumed] = [history.stored[step.entry_id] for step in steps]
+        ledger.claimed.update(claim[:2] for claim in (*own.reimbursements, *own.decisions))
+        credit = history_audit.reimburse(history, own.reimbursements, own.decisions)
+        credit += history_audit.credit_missing_top_ups(history, own.top_up_credits)
+        if credit:
+            ledger.balances[wristband] += credit
+            ledger.accounts["borne_by_venue"] += credit
 
 
 def find_uncorroborated(valid_taps: list[Tap], revoked: set[int]) -> set[bytes]:
@@ -508,30 +603,8 @@ class Deduplicator:
         return accepted
 
 
-class Decision(NamedTuple):
-    """A manager's decision about a double spend (cases.md)."""
-
-    wristband: bytes
-    consumed: bytes
-    number: int
-    action: int
-    kept: bytes
-    revived_taps: int
-    amount: int
-    cap: int
-    seen: list[bytes]
-
-
-def parse_decision(entry: Entry, log: Log) -> Decision:
-    require("manager" in log.device.roles)
-    decision = Decision(*parse(entry.body, DECISION_BODY))
-    require(1 <= len(decision.seen) <= 1024 and decision.seen == sorted(set(decision.seen) - {decision.kept}))
-    require(bool(decision.kept) or decision.action == decision.amount == 0)
-    return decision
-
-
-def apply_reimbursements(ledger: Ledger, claims: list[Any], decisions: list[Decision]) -> None:
-    """Credit guests for their clones' spending: tills first, then managers. Both lists must be sorted by entry id."""
+def apply_reimbursements(ledger: Ledger, claims: Claims) -> None:
+    """Credit guests for their clones' spending under rules 1 to 3: tills first, then managers."""
     credited, by_wristband, owners = Counter[tuple[bytes, bytes]](), Counter[bytes](), dict[bytes, bytes]()
 
     def rivals(wristband: bytes, consumed: bytes) -> list[Tap]:
@@ -553,14 +626,11 @@ def apply_reimbursements(ledger: Ledger, claims: list[Any], decisions: list[Deci
         ledger.balances[wristband] += more
         ledger.accounts["borne_by_venue"] += more
 
-    for wristband, consumed, tap_id, amount in claims:
+    for wristband, consumed, tap_id, amount in claims.reimbursements:
         branch = [tap for tap in rivals(wristband, consumed) if tap.id == tap_id][:1]
         if branch and (wristband, consumed) not in credited:
             credit(wristband, consumed, branch, amount, inf)
-    effective: dict[tuple[bytes, bytes], int] = {}
-    for index, decision in sorted(enumerate(decisions), key=lambda pair: (-pair[1].number, -pair[1].amount)):
-        effective.setdefault(decision[:2], index)
-    for one in sorted((decisions[index] for index in sorted(effective.values())), key=lambda d: (d.cap, len(d.seen))):
+    for one in claims.decisions:
         others = [tap for tap in rivals(one.wristband, one.consumed) if tap.written.hash[:16] != one.kept]
         if one.amount and others:
             credit(one.wristband, one.consumed, others, one.amount, one.cap)
@@ -684,6 +754,7 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
         {"card": wristband.hex(), "record": consumed.hex(), "at": [tap.log.device.name for tap in taps]}
         for (wristband, consumed), taps in sorted(ledger.double_spends.items())
     ]
+    linked = sorted(ledger.forks.keys() - ledger.double_spends.keys())
     registers = {f"{device.name} ({device.serial})": register for device, register in ledger.registers.items()}
     report = {
         "entries": {"signed": ledger.entries, "passed_over": len(entries) - ledger.entries, "missing": ledger.missing},
@@ -692,6 +763,7 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
         "paid_with": {name: paid for name, register in registers.items() if (paid := register.paid_with())},
         "registers": {name: register.report() for name, register in registers.items()},
         "double_spends": double_spends,
+        "linked_double_spends": [{"card": wristband.hex(), "record": consumed.hex()} for wristband, consumed in linked],
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }
     print(json.dumps(report, indent=2))
@@ -702,6 +774,7 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
 
 if __name__ == "__main__":
     paths = [argument for argument in sys.argv[1:] if not argument.startswith("--")]
-    if len(paths) < 2 or not {*sys.argv[1:]} - {*paths} <= {"--rules=1", "--rules=2", "--rules=3"}:
+    options = {f"--rules={number}": number for number in range(1, LATEST_RULES + 1)}
+    if len(paths) < 2 or not {*sys.argv[1:]} <= {*paths, *options}:
         sys.exit(__doc__)
-    sys.exit(main(paths[0], paths[1:], next((n for n in (1, 2) if f"--rules={n}" in sys.argv), 3)))
+    sys.exit(main(paths[0], paths[1:], min((options[a] for a in sys.argv if a in options), default=LATEST_RULES)))

@@ -30,10 +30,11 @@ from mesh.core.entry import BadSignature, Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
-from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.entries.rules import RULES_DECISIONS, RULES_INITIAL, RULES_LATEST
 from mesh.entries.wristband_record import key_id
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.account import Basis
 from mesh.views.wristbands.reissues import record_after_reissue
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.card_evenings import VENUE, evenings
@@ -43,7 +44,7 @@ from tests.property.test_revocation import CONTROL, revocations
 PROGRAM: Final = Path(__file__).resolve().parents[2] / "experiments/016_reckoning/run.py"
 MAC_KEY: Final = bytes(16)
 SALES: Final = {Operation.SALE, Operation.VOID, Operation.REFUND}
-RULES: Final = st.sampled_from([RULES_INITIAL, RULES_LATEST])
+RULES: Final = st.sampled_from([RULES_LATEST, RULES_DECISIONS, RULES_INITIAL])
 GOES_ON: Final = (
     "sell sell copy top_up give_up take_back fork prove void reissue bear bear lose "
     "refund pay_out correct follow void_twice sign_twice restart restart forge revoke"
@@ -254,11 +255,17 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
         sold[str(device.serial)] -= amount if account == "venue_sales" else 0
     assert sold == Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
     assert sold == Counter({str(device.serial): sales.report()["owed"] for device, sales in books.registers.items()})
+    # The report lists every case of the wristbands on which two valid taps consumed one record.
+    wristbands = {card for card, _ in books.double_spends}
+    listed = {(bytes.fromhex(one["card"]), bytes.fromhex(one["consumed"])): one["taps"] for one in report["conflicts"]}
     assert {
-        (card.hex(), consumed.hex()): {(tap.entry.log.hex(), tap.entry.seq) for tap in taps}
-        for (card, consumed), taps in books.double_spends.items()
+        fork: {(tap.entry.log.hex(), tap.entry.seq) for tap in taps}
+        for fork, taps in books.forks.items()
+        if fork[0] in wristbands
     } == {
-        (one["card"], one["consumed"]): {(tap["log"], tap["seq"]) for tap in one["taps"]} for one in report["conflicts"]
+        fork: {(tap["log"], tap["seq"]) for tap in taps}
+        for fork, taps in listed.items()
+        if fork in books.forks or fork not in books.claimed
     }
 
 
@@ -270,7 +277,11 @@ def assert_matches_views(books: Any, views: DeviceViews) -> None:
     for (account, device, holder), amount in books.by_device.items():
         sales[key_id(device.key)] += amount if (account, holder) == ("venue_sales", "card_liability") else 0
     assert sales == sold
-    assert {(one.card, one.consumed) for one in views.cards.all_conflicts()} == set(books.double_spends)
+    conflicts = ((card, one) for card in views.cards.cards() for one in views.cards.account(card).conflicts)
+    forks = {(card, conflict.consumed): conflict.basis for card, conflict in conflicts}
+    assert {fork for fork, basis in forks.items() if basis is Basis.TAPS} == books.forks.keys()
+    assert forks.keys() - books.forks.keys() <= books.claimed
+    assert {(one.card, one.consumed) for one in views.cards.all_conflicts()} == forks.keys()
 
 
 @pytest.mark.proves("C5")
