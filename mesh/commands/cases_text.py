@@ -181,6 +181,11 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
     credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
     yield f"Wristband {number} is credited {money(credited_minor)} in all for missing top-ups."
     yield f"Its account has {money(account.balance_minor)}. If {recorded.till}'s entry arrives, it replaces the credit."
+    if recorded.posted and credited_minor:
+        yield (
+            f"WARNING: the account already has {recorded.posted} of these top-ups. If the guest made no further one, "
+            "repeat this command with --count 0."
+        )
     if account.balance_minor > 0:
         yield f"If the wristband is lost, replaced or declined, 'reissue {number}' at a till moves that balance."
     yield from _outdated_lines(recorded.outdated_devices)

@@ -27,14 +27,15 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """Return the console lines that follow the decline, or an empty string without a statement."""
     if not account.lines:
         return ""
-    rows = [sentence(card, account, currency)]
+    rows, wristband = [sentence(card, account, currency)], wristband_number(card)
     if account.sides:
         rows += [f"  {number}  {describe_side(side, currency)}" for number, side in enumerate(account.sides, 1)]
         rows.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
-        rows.append(f"A manager can unblock this wristband instead: see 'tapmesh cases show {wristband_number(card)}'.")
+        rows.append(f"A manager can unblock this wristband instead: see 'tapmesh cases show {wristband}'.")
     else:
         rows += [f"  {describe_side([line], currency)}" for line in account.lines]
         rows += [f"Type 'reissue' for {label}." for label, _command in offers(card, account, currency)]
+        rows.append(f"A manager can credit someone else's purchases: see 'tapmesh cases history {wristband}'.")
     return "".join(f"\n       {line}" for line in rows)
 
 

@@ -135,8 +135,9 @@ def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDr
     if log_id not in device.own_logs:
         raise CannotReimburse(
             _(
-                "{device} was told already that the other side is not the guest's. 'reissue {number}' moves his money; "
-                "if that was wrong, a manager decides. Nothing was changed"
+                "{device} was told already that the other side is not the guest's. 'reissue {number}' moves the money. "
+                "If that was wrong, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
+                "changed"
             ).format(device=author_name(device, log_id), number=number)
         )
     body = AbortBody(existing.entry_id, existing.entry_id + bytes(HASH_PREFIX_BYTES))

@@ -15,14 +15,20 @@ from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
 from mesh.entries.wristband_record import key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.shell.devices.device import Device
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority, open_manager
+from mesh.shell.office.authority import (
+    AUTHORITY_DIRECTORY,
+    MANAGER_DIRECTORY,
+    find_device,
+    open_authority,
+    open_manager,
+)
 from mesh.shell.office.venue import NoDocument
 from mesh.shell.service.cases import open_cases
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import DoubleSpendCase, select_wristband
-from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
+from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
 from mesh.views.wristbands.other_hands import select_dispute
 from mesh.views.wristbands.reimbursements import preview_decision
 from mesh.views.wristbands.reissues import outgoing_reissues
@@ -48,6 +54,8 @@ class RecordedTopUpCredit:
     card: bytes
     till: str
     is_new: bool
+    posted: int
+    """The number of top-ups of this till and amount that have a valid entry."""
     account: WristbandAccount
     """The wristband's account with the credit."""
     currency: Currency
@@ -86,6 +94,7 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
             card = select_wristband(source, number)
             account = source.account(card)
         credit = draft_top_up_credit(card, account, key_id(certificate.log_key), amount_minor, count)
+        posted = count_posted(account, key_id(certificate.log_key), amount_minor)
         if credit is not None:
             after = preview_decision(account, credit, config.rules)
             if after.balance_minor < min(0, account.balance_minor) and outgoing_reissues(account):
@@ -93,7 +102,9 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
             await device.append(Lane.CONTROL, Kind.TOP_UP_CREDIT, credit.encode())
             account = after
         outdated = _outdated_devices(device.views, RULES_ACCOUNTS)
-        return RecordedTopUpCredit(card, certificate.name, credit is not None, account, config.currency, outdated)
+        return RecordedTopUpCredit(
+            card, certificate.name, credit is not None, posted, account, config.currency, outdated
+        )
 
 
 @asynccontextmanager
@@ -110,13 +121,10 @@ async def _open_deciding_manager(venue: Path) -> AsyncIterator[tuple[Device, Ven
 
 def _find_former_till(venue: Path, views: DeviceViews, name: str) -> DeviceCertificate:
     """Find a retired or revoked till. One in service could sign a further top-up, which would end the credit."""
-    active = {device.serial for device in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()}
-    tills = [
-        device
-        for device in views.devices.all()
-        if Role.TILL in device.roles and name.strip().lower() in {device.fingerprint.lower(), device.name.lower()}
-    ]
-    former = [till for till in tills if till.serial not in active or till.serial in views.trust.revocations]
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    in_service = {one.log_key for one in authority.active_devices() if one.serial not in views.trust.revocations}
+    tills = [device for device in find_device(authority, name) if Role.TILL in device.roles]
+    former = list({till.log_key: till for till in tills if till.log_key not in in_service}.values())
     if not tills:
         raise CannotResolve(f"no till is named {name!r}. 'tapmesh venue show' lists the devices")
     if not former:

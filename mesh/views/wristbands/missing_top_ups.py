@@ -28,7 +28,7 @@ def effective_top_up_credits(statements: Iterable[SignedTopUpCredit]) -> tuple[S
 def credit_missing_top_ups(account: WristbandAccount) -> Iterator[Reimbursement]:
     """Yield the credits that the account's effective statements grant."""
     for body, entry_id, log, seq in account.top_up_credits:
-        if (missing := body.count - _count_posted(account, body.till, body.amount_minor)) > 0:
+        if (missing := body.count - count_posted(account, body.till, body.amount_minor)) > 0:
             yield Reimbursement(entry_id, log, seq, b"", missing * body.amount_minor, is_top_up=True)
 
 
@@ -38,13 +38,13 @@ def draft_top_up_credit(
     """Return the statement that so many top-ups of this till and amount are missing, or None if that is in effect."""
     statements = (signed.body for signed in account.top_up_credits)
     previous = next((one for one in statements if (one.till, one.amount_minor) == (till, amount_minor)), None)
-    posted = _count_posted(account, till, amount_minor)
+    posted = count_posted(account, till, amount_minor)
     if missing == (0 if previous is None else max(0, previous.count - posted)):
         return None
     return TopUpCredit(card, till, amount_minor, posted + missing, 1 if previous is None else previous.number + 1)
 
 
-def _count_posted(account: WristbandAccount, till: bytes, amount_minor: int) -> int:
+def count_posted(account: WristbandAccount, till: bytes, amount_minor: int) -> int:
     return sum(
         tap.operation in TOP_UPS and (tap.author, tap.amount_minor) == (till, amount_minor) for tap in account.counted
     )

@@ -13,6 +13,7 @@ from gateway.settlement.ingest import LedgerIngest
 from gateway.settlement.ledger import Account
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.commands.cases import cases
+from mesh.commands.venue import venue as venue_command
 from mesh.core.kinds import Role
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_CORROBORATION
@@ -139,6 +140,45 @@ def test_resolve_signs_once_and_explains_refusals(scene, tmp_path, monkeypatch):
 
     old = office_with(ClonedWristband(rules=RULES_CORROBORATION), tmp_path / "old")
     assert "--newest-rules" in run("resolve", number, "write-off", "--venue", old, *OFFLINE, exit_code=2)
+
+
+def test_history_names_the_taps_that_resolve_disputes(scene, tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.office.publishing._FIRST_S", 0)
+    band = Wristband(VENUE, 2)
+    band.issue(scene.till, 10000)
+    band.sell(scene.bar_a, 500)
+    band.sell(scene.bar_b, 4500)
+    office, number = office_with(scene, tmp_path / "office"), wristband_number(band.card)
+    found = json.loads(run("history", number.upper(), office, "--json"))["taps"][-1]["name"]
+
+    def resolve(*arguments, **options):
+        return run("resolve", number, "credit", *arguments, "--venue", office, *OFFLINE, **options)
+
+    assert "cases history" in resolve(exit_code=2) and "does not name one tap" in resolve("--from", "f", exit_code=2)
+    assert "--to needs --from" in resolve("--to", found, exit_code=2)
+    assert "no tap after" in resolve("--keep", "Bar B", exit_code=2)
+    text = resolve("--from", found)
+    assert "Bar B, sale EUR 45.00" in text and f"'reissue {number}' moves its EUR 95.00" in text
+    assert "EUR 45.00 credited for reimbursements" in (text := run("history", number, office)) and "disputed" in text
+    assert "has no proof" in run("export", number, office, "--out", tmp_path / "proof", exit_code=2)
+    assert "no case or wristband" in run("history", "0000-0000", office, exit_code=2)
+
+
+def test_missing_top_up_is_credited_once_and_only_for_a_former_till(scene, tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.office.publishing._FIRST_S", 0)
+    office, number = office_with(scene, tmp_path / "office"), wristband_number(scene.band.card)
+
+    def credit(amount, *arguments, till="Till", **options):
+        return run("credit-top-up", number, amount, "--till", till, *arguments, "--venue", office, *OFFLINE, **options)
+
+    assert "still in service" in credit("20", exit_code=2) and "no till" in credit("20", till="Bar A", exit_code=2)
+    assert CliRunner().invoke(venue_command, ["retire", "Till", "--venue", str(office)]).exit_code == 0
+    assert "at most EUR 500.00" in credit("500.01", exit_code=2)
+    assert "Its account has EUR 30.00" in credit("20,00")
+    again = json.loads(credit("20", "--json"))
+    assert (again["is_new"], again["balance_minor"], again["credited_top_ups_minor"]) == (False, 3000, 2000)
+    assert "already has 1 of these" in credit("50")
+    assert "Its account has EUR 30.00" in credit("50", "--count", "0")
 
 
 def test_decision_that_an_older_service_stored_is_posted_without_a_rebuild(scene, tmp_path, monkeypatch):
