@@ -29,6 +29,10 @@ from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
 _COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
+_OVERDRAFTS_EXAMINED_MAX: Final = 16
+"""Overdrawn wristbands that one upload recomputes, to find and announce a double spend at a missing tap. In a backlog
+most overdrafts are top-ups that come later, and the next tap of a copy brings its wristband up again.
+"""
 
 
 class WristbandAccounts:
@@ -64,6 +68,7 @@ class WristbandAccounts:
         wristbands = sorted(ingest.new_taps.keys() - dirty)
         stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
         added: list[WristbandSums] = []
+        overdrafts = 0
         for wristband in wristbands:
             _, sums, fingerprints = stored.get(wristband) or (wristband, [0] * len(SUMMED_ACCOUNTS), b"")
             if fingerprints is None:
@@ -78,7 +83,11 @@ class WristbandAccounts:
                 sums[0] -= debit  # Column 0 is card liability.
                 fingerprints += ledger.tap_fingerprint(tx)
             else:
-                added.append((wristband, sums, fingerprints))
+                if sums[0] > 0 and overdrafts < _OVERDRAFTS_EXAMINED_MAX:
+                    overdrafts += 1
+                    dirty.add(wristband)
+                else:
+                    added.append((wristband, sums, fingerprints))
         self._rows.write_sums(added)
         ingest.new_taps.clear()
 

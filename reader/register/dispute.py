@@ -84,7 +84,7 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     if not total_minor:
         return ""
     text = _("The venue reimburses {amount} of it, which a copy paid").format(amount=currency.format(total_minor))
-    excess = _("The copy paid {amount} more, above the cap. A manager can raise it and credit the case")
+    excess = _("The copy paid {amount} more, above the cap: a manager can raise it and credit the case")
     return join(". ", (text, excess.format(amount=currency.format(excess_minor)) if excess_minor else ""))
 
 
@@ -135,8 +135,8 @@ def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDr
     if log_id not in device.own_logs:
         raise CannotReimburse(
             _(
-                "{device} was told already that the other side is not the guest's. 'reissue {number}' moves the money. "
-                "If that was wrong, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
+                "{device} was told already that the other side is not the guest's. 'reissue {number}' moves the money; "
+                "if that was wrong, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
                 "changed"
             ).format(device=author_name(device, log_id), number=number)
         )

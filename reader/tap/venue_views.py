@@ -100,27 +100,27 @@ class VenueViews:
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         cards, digest = self._views.cards, record_hash(record.encode())
         written_at, account_minor = cards.writer_of(card, digest), cards.account(card).balance_minor
-        is_settled = self._settlement_test(card)
+        is_settled = self._views.receipts.covers
         status = SettlementStatus(
             settled=account_minor >= 0 and written_at is not None and is_settled(*written_at),
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
+            is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
         return replace(status, unsettled_minor=sum(unsettled), unsettled_taps=len(unsettled))
 
-    def _settlement_test(self, card: bytes) -> Callable[[bytes, int], bool]:
-        """Return whether an entry renews this wristband's limits: none does after a double spend that is unknown here.
+    def _is_blocked_elsewhere(self, card: bytes) -> bool:
+        """Return True if the ledger has announced a double spend that is unknown here.
 
         Acknowledgements can arrive without the other copy's taps, through this zone's own uplink or a full phone.
         """
         notice = self._views.checks.answer(card, WHOLE_WRISTBAND)
-        if notice is not None and notice.verdict is CheckVerdict.HELD and not self._views.cards.account(card).conflicts:
-            return lambda log_id, seq: False
-        return self._views.receipts.covers
+        is_announced = notice is not None and notice.verdict is CheckVerdict.HELD
+        return is_announced and not self._views.cards.account(card).conflicts
 
     def _count_recent_taps(self, card: bytes, record: WristbandRecord) -> int:
         terms, now_us = self.terms(), self._now_us()

@@ -67,6 +67,8 @@ class SettlementStatus:
     """The part of the account that taps in progress may still debit."""
     has_other_history: bool = False
     """True if the record shows more than the account, and a copy may be the cause."""
+    is_blocked_elsewhere: bool = False
+    """True if the service has announced a double spend that is unknown here. Every debit then needs a check."""
     approval: Approval | None = None
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0
@@ -120,7 +122,7 @@ def exceeded_limit(record: WristbandRecord, limits: OfflineLimits, recent_taps: 
 
 def _exceeded_account_limit(amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits) -> Limit | None:
     """Return the first limit that a debit would exceed together with the account's unsettled debits."""
-    if settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
+    if settlement.is_blocked_elsewhere or settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
         return Limit.CEILING
     return Limit.TAPS if settlement.unsettled_taps + 1 > limits.taps_max else None
 

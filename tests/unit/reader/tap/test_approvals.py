@@ -311,7 +311,7 @@ def test_blocked_wristband_is_reissued_above_the_ceiling(site, chip):
 # -- Acknowledgements without the other copy's taps --------------------------------------------------------------------
 
 
-def test_zone_with_its_own_uplink_stops_renewing_a_wristband_that_the_ledger_has_blocked(site, chip):
+def test_zone_with_its_own_uplink_declines_a_wristband_that_the_ledger_has_blocked(site, chip):
     a, b = site.readers
     b.gateway, copy = Gateway(site, "second gateway"), chip.clone()
     assert a.pay(chip, CAP_MINOR)
@@ -321,4 +321,4 @@ def test_zone_with_its_own_uplink_stops_renewing_a_wristband_that_the_ledger_has
     for _ in range(6):
         spent += b.pay(copy, CAP_MINOR)
         site.sync(b)
-    assert spent == CEILING_MINOR
+    assert spent == CAP_MINOR

@@ -30,7 +30,7 @@ STATEMENTS_MAX = {
     "show": 45,
     "takings": 15,
     "stock": 2,
-    "cases": 3,
+    "cases": 4,
     "night": 10,
     "verify": 55,
 }

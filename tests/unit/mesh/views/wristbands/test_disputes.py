@@ -13,6 +13,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.commands.cases_json import cases_document, history_document
 from mesh.commands.cases_text import history_lines, show_lines
 from mesh.core.kinds import Kind, Operation
+from mesh.core.online_check import CheckVerdict
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_DECISIONS
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
@@ -284,3 +285,16 @@ def test_lost_top_up_that_a_signed_record_shows_is_moved_once(scene):
     assert scene.movable((scene.guest.sealed, SECOND_TILL)) == scene.balance() == 15000
     scene.credit_top_up(5000, missing=0)
     assert scene.balance() == 10000
+
+
+def test_ledger_announces_a_fork_at_a_missing_tap_once_the_account_is_overdrawn(tmp_path):
+    scene = Scene()
+    copy = scene.guest.clone()
+    copy.sell(scene.lost, 1)
+    with closing(SqliteLedger(tmp_path / "settlement.db", VENUE.root)) as ledger:
+        for _ in range(2):
+            scene.guest.sell(scene.bar_a, 3000)
+            copy.sell(scene.bar_b, 3000)
+            ledger.accept(uploads(scene.logs))
+        verdicts = [check.verdict for check in ledger.answered(0, 10).questions if check.card == scene.guest.card]
+    assert verdicts == [CheckVerdict.HELD]
