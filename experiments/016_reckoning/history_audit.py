@@ -177,7 +177,7 @@ class History:
 def find_uncorroborated(
     history: History, revoked: set[int], claims: list[Reimbursement], decisions: list[Decision]
 ) -> set[bytes]:
-    """Return the entry ids of the taps on uncorroborated branches that were not decided to be the guest's."""
+    """Return the entry ids of the taps on uncorroborated branches that no exception keeps valid."""
     records = {record for decision in decisions for record in (decision.kept, *decision.own)}
     guests = {step for step in history.steps if step.written in records}
     for claim in claims:
@@ -189,7 +189,9 @@ def find_uncorroborated(
             branch = history.with_descendants([first])
             taps = [history.taps[step] for step in branch if not step.is_link]
             is_corroborated = any(tap.log.device.serial not in revoked or tap.operation == REISSUE for tap in taps)
-            if not is_corroborated and not branch & guests:
+            is_renewed = len({tap.written.number(25, 29) for tap in taps}) > 1
+            is_paid_out = any(tap.operation == PAYOUT for tap in taps)
+            if not (is_corroborated or is_renewed or is_paid_out or branch & guests):
                 invalid |= {tap.entry.id for tap in taps}
     return invalid
 

@@ -270,14 +270,15 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
 
 
 def assert_matches_views(books: Any, views: DeviceViews) -> None:
-    assert books.balances == Counter({card: views.cards.account(card).balance_minor for card in views.cards.cards()})
+    wristbands = {*views.cards.cards(), *books.balances}  # A top-up credit can arrive before any tap.
+    assert books.balances == Counter({card: views.cards.account(card).balance_minor for card in wristbands})
     sold, sales = Counter[bytes](), Counter[bytes]()
     for fact in views.cards.counted():
         sold[fact.author] += fact.delta_minor if fact.operation in SALES else 0
     for (account, device, holder), amount in books.by_device.items():
         sales[key_id(device.key)] += amount if (account, holder) == ("venue_sales", "card_liability") else 0
     assert sales == sold
-    conflicts = ((card, one) for card in views.cards.cards() for one in views.cards.account(card).conflicts)
+    conflicts = ((card, one) for card in wristbands for one in views.cards.account(card).conflicts)
     forks = {(card, conflict.consumed): conflict.basis for card, conflict in conflicts}
     assert {fork for fork, basis in forks.items() if basis is Basis.TAPS} == books.forks.keys()
     assert forks.keys() - books.forks.keys() <= books.claimed

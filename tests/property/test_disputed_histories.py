@@ -1,0 +1,83 @@
+"""Devices, the ledger, the backends and the independent audit agree on disputed histories (docs/spec/disputes.md)."""
+
+from collections import Counter, defaultdict
+from contextlib import closing
+
+import pytest
+
+from gateway.backends.local_ledger import open_local_ledger
+from gateway.settlement.audit import audit as verify_ledger
+from gateway.settlement.cases import open_ledger_cases
+from gateway.settlement.report import ledger_report
+from mesh.commands import cases_text
+from mesh.commands.cases_json import cases_document, history_document
+from mesh.views.wristbands.cases import find_cases
+from tests.cases import VENUE
+from tests.property.disputed_histories import DisputedHistory
+from tests.property.test_case_decisions import upload
+from tests.property.test_reckoning import assert_matches_ledger, assert_matches_views, audit, build_views
+
+
+def seeds(quick, full):
+    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(quick, full))]
+
+
+def case_output(source, wristbands):
+    """Return the documents and text of `cases list`, `cases show` and `cases history`."""
+    cases = cases_document(source, find_cases(source))
+    histories = [history_document(source, card) for card in sorted(wristbands)]
+    text = [*cases_text.list_lines(cases, only_open=False), *cases_text.show_lines(cases)]
+    return cases, histories, text + [line for history in histories for line in cases_text.history_lines(history)]
+
+
+@pytest.mark.parametrize("seed", seeds(20, 150))
+def test_devices_agree_with_the_audit_in_any_order(seed):
+    history = DisputedHistory(seed)
+    replica = history.replica()
+    wristbands = list(replica.views.cards.cards())
+    expected = case_output(replica.source, wristbands), [replica.accepts(chip) for chip in history.chips]
+    for share in (1, 0.7):
+        arrived = history.deliveries(share)
+        replica.views = views = build_views(arrived)
+        assert_matches_views(audit(arrived, history.rng, views.money_rules()), views)
+        output = case_output(replica.source, views.cards.cards())
+        if share == 1:
+            assert (output, [replica.accepts(chip) for chip in history.chips]) == expected
+        for account in map(views.cards.account, wristbands):
+            reimbursed_minor = sum(credit.amount_minor for credit in account.borne if not credit.is_top_up)
+            assert 0 <= reimbursed_minor <= sum(max(0, -tap.delta_minor) for tap in account.counted)
+
+
+@pytest.mark.parametrize("seed", seeds(4, 40))
+def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, tmp_path):
+    history = DisputedHistory(seed)
+    replica, arrived = history.replica(), history.deliveries()
+    with ledgers.open(tmp_path, VENUE.root) as ledger:
+        upload(ledger, arrived.runs)
+        report = ledger_report(ledger)
+        ledger.book_anew()
+        assert ledger_report(ledger) == report
+    assert not verify_ledger(tmp_path, VENUE.root).differences
+    assert_matches_ledger(audit(arrived, history.rng, history.rules), report)
+    wristbands = list(replica.views.cards.cards())
+    with open_ledger_cases(tmp_path, VENUE.root) as source:
+        assert case_output(source, wristbands) == case_output(replica.source, wristbands)
+
+
+@pytest.mark.parametrize("seed", seeds(2, 15))
+def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
+    """A backend keeps the highest revision of each amount, from whichever gateway and at whatever stage it was sent."""
+    history, revisions = DisputedHistory(seed), defaultdict(dict)
+    for gateway in ("north", "south"):
+        arrived = history.deliveries()
+        with closing(open_local_ledger(tmp_path / gateway, VENUE.root)) as ledger:
+            for batch in sorted(arrived.runs, key=lambda batch: batch.first_seq):
+                upload(ledger, [batch])
+                for change in ledger.outbox.changes_after(0, 1000):
+                    revisions[change.id][change.posted.revision] = change.posted
+    totals = Counter()
+    for posted in (versions[max(versions)] for versions in revisions.values()):
+        totals[posted.account.name.lower()] += posted.debit_minor
+    accounts = audit(arrived, history.rng, history.rules).accounts
+    del accounts["card_liability"], accounts["suspense"]  # These are the other side of each amount.
+    assert totals == accounts
