@@ -117,6 +117,33 @@ def test_block_keeps_its_id_when_a_third_copy_pays():
     assert (after.id, len(after.entries)) == (before.id, 3)
 
 
+@pytest.mark.parametrize("first_tap", ["aborted", "missing"])
+def test_entries_of_a_block_without_a_proof_are_enough_to_block_the_wristband_elsewhere(first_tap):
+    event, elsewhere = Event(), Event()
+    copy = event.wristband.clone()
+    event.wristband.sell(event.log(TILL), 500)
+    hidden = copy.sell(event.log(TRUCK) if first_tap == "aborted" else LogWriter(SPARE), 700)
+    if first_tap == "aborted":
+        event.log(TRUCK).abort(hidden.tap_id, hidden.written)
+    copy.sell(event.log(FOREST), 100)
+    (block,) = event.updates()
+    assert not event.views.cards.conflicts(block.card)
+
+    assert elsewhere.updates() == []
+    for log_id, seq in block.entries:
+        log = next(log for log in event.logs.values() if log.log_id == log_id)
+        for batch in (*runs_of(log, 0, 0), *runs_of(log, seq, seq)):
+            elsewhere.views.fold(batch, parse_genesis(log.entries[0], VENUE.root), None)
+    assert [update.id for update in elsewhere.updates()] == [block.id]
+
+
+@pytest.mark.parametrize("kind", [Kind.CASE_RULING, Kind.TOP_UP_CREDIT])
+def test_every_kind_of_decision_is_urgent(kind):
+    event = Event()
+    event.log(OFFICE, Lane.CONTROL).append(kind, b"any body")
+    assert event.lacking(UpdateType.DECISION) == (("forêt", "main"), ["forest bar", "till", "truck"])
+
+
 def test_reissue_is_urgent_unless_it_is_aborted():
     event = Event()
     reissue = Wristband(VENUE, 2).reissue(event.log(TILL), event.wristband, 5000)
