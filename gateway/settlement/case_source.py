@@ -27,6 +27,9 @@ class LedgerCases:
     def account(self, card: bytes) -> WristbandAccount:
         return self._accounts.account(card)
 
+    def has_gaps(self, card: bytes) -> bool:
+        return self._accounts.history(card)[1].has_holes
+
     def genesis(self, log: int) -> Genesis:
         return self._geneses[log]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Final
 
@@ -12,8 +13,10 @@ from gateway.settlement.results import ImplicatedDevice, LedgerTotals, PostedCon
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.rules import RULES_LATEST
+from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.wristbands.losses import REASON_TEXTS
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.risk import Risk, assess_event
 
 LISTED_MAX: Final = 1000
 """The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""
@@ -21,7 +24,7 @@ LISTED_MAX: Final = 1000
 
 def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
-    totals = ledger.totals()
+    totals, conflicts = ledger.totals(), ledger.conflicts(ENTRY_SEQ_MAX)
     return {
         **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
@@ -32,12 +35,20 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
             {"log": log.log_id.hex(), "heads": [{"seq": head.seq, "id": head.id.hex()} for head in log.heads]}
             for log in ledger.heads()
         ],
+        **total_risk(ledger, totals, conflicts)._asdict(),
+        "conflicts": [_conflict(conflict) for conflict in conflicts[:LISTED_MAX]],
         **_trust_section(ledger),
         "up_to_date": ledger.is_up_to_date,
         **_takings_section(ledger),
         **_anomalies_section(ledger),
         **_devices_section(ledger.overview()),
     }
+
+
+def total_risk(ledger: VenueLedger, totals: LedgerTotals, conflicts: Iterable[PostedConflict]) -> Risk:
+    """Return the event's amounts at risk and lost, given all its double spends."""
+    balances_minor = {account.name.lower(): balance for account, balance in totals.accounts.items()}
+    return assess_event((conflict.at_risk_minor for conflict in conflicts), balances_minor, ledger.credited_top_ups())
 
 
 def _devices_section(overview: LedgerOverview) -> dict[str, object]:
@@ -53,7 +64,6 @@ def _devices_section(overview: LedgerOverview) -> dict[str, object]:
 
 def _trust_section(ledger: VenueLedger) -> dict[str, object]:
     return {
-        "conflicts": [_conflict(conflict) for conflict in ledger.conflicts(LISTED_MAX)],
         "named": [
             {"device": device.name, "serial": str(device.serial), "cards": device.cards, "alone": device.alone}
             for device in ledger.named_devices(LISTED_MAX)
@@ -185,6 +195,8 @@ def _conflict(conflict: PostedConflict) -> dict[str, object]:
         "card": conflict.card.hex(),
         "consumed": conflict.consumed.hex(),
         "at_risk_minor": conflict.at_risk_minor,
+        "lost_minor": conflict.lost_minor,
+        "resolution": conflict.resolution,
         "taps": [
             {
                 "log": tap.log_id.hex(),

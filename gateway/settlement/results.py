@@ -84,6 +84,9 @@ class PostedConflict:
     consumed: bytes
     at_risk_minor: int
     taps: tuple[ConflictTap, ...]
+    lost_minor: int = 0
+    resolution: str | None = None
+    """None while the case is open."""
 
 
 @dataclass(frozen=True, slots=True)

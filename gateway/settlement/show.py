@@ -11,17 +11,26 @@ from gateway.settlement.audit import REBUILD_NEEDED
 from gateway.settlement.drawers import drawer_lines
 from gateway.settlement.ledger import Account
 from gateway.settlement.overview import LedgerOverview
-from gateway.settlement.report import LISTED_MAX, suspect_device_warning
-from gateway.settlement.results import LedgerTotals, MissingTaps, PostedLoss, PostedReimbursement, ReusedVoucher
+from gateway.settlement.report import LISTED_MAX, suspect_device_warning, total_risk
+from gateway.settlement.results import (
+    LedgerTotals,
+    MissingTaps,
+    PostedConflict,
+    PostedLoss,
+    PostedReimbursement,
+    ReusedVoucher,
+)
 from gateway.settlement.takings import TakingsReport
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
-from mesh.limits import ACCUSATIONS_PER_READER_MAX
+from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.caps import describe_cap_violation
+from mesh.views.wristbands.cases import case_id
 from mesh.views.wristbands.losses import REASON_TEXTS
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.risk import Risk
 
 _BALANCES_SHOWN: Final = 5
 _LOSSES_SHOWN: Final = 100
@@ -33,8 +42,11 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
     overview = ledger.overview()
     if not ledger.is_up_to_date:
         yield f"Note: {REBUILD_NEEDED}. These figures are from the earlier version:"
-    yield from _totals_lines(ledger.totals())
+    totals, conflicts = ledger.totals(), ledger.conflicts(ENTRY_SEQ_MAX)
+    yield from _totals_lines(totals)
     config, takings = ledger.document(), ledger.takings()
+    if any(risk := total_risk(ledger, totals, conflicts)):
+        yield f"in total: {risk.describe(_money_formatter(config))}"
     yield from _loss_lines(ledger.losses(), _money_formatter(config))
     yield from _sales_lines(takings, config)
     yield from _cash_lines(takings, config)
@@ -48,9 +60,8 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
     yield from _reimbursement_lines(ledger.borne_by_venue(LISTED_MAX), config)
     for voucher in ledger.vouchers_used_twice():
         yield _reused_voucher_line(voucher, _money_formatter(config))
-    for conflict in ledger.conflicts(100):
-        taps = " and ".join(f"{tap.author} ({tap.amount_minor})" for tap in conflict.taps)
-        yield f"conflict: card {conflict.card.hex()}, {taps}; at risk {conflict.at_risk_minor}"
+    for conflict in conflicts[:_LOSSES_SHOWN]:
+        yield _case_line(conflict, _money_formatter(config))
     for device in ledger.named_devices(LISTED_MAX):
         if device.alone > ACCUSATIONS_PER_READER_MAX:
             yield suspect_device_warning(device)
@@ -124,6 +135,16 @@ def _loss_lines(losses: Sequence[PostedLoss], money: Callable[[int], str]) -> It
     if rest := losses[_LOSSES_SHOWN:]:
         total = money(sum(loss.amount_minor for loss in rest))
         yield f"{len(rest):,} smaller items of loss and suspense come to {total}; 'tapmesh night' lists them"
+
+
+def _case_line(conflict: PostedConflict, money: Callable[[int], str]) -> str:
+    status = (conflict.resolution or "open").replace("_", " ")
+    amounts = Risk(conflict.at_risk_minor, conflict.lost_minor).describe(money)
+    taps = " and ".join(
+        f"{tap.operation.name.lower().replace('_', '-')} of {money(tap.amount_minor)} at {tap.author}"
+        for tap in conflict.taps
+    )
+    return f"case {case_id(conflict.card, conflict.consumed)}: {status}, {amounts} ({taps})"
 
 
 def _device_lines(overview: LedgerOverview, now_ms: int, contacts: Mapping[int, int]) -> Iterator[str]:

@@ -43,6 +43,8 @@ from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.register.sales import product_names
 from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import CapViolation
+from mesh.views.wristbands.case_status import find_resolution
+from mesh.views.wristbands.cases import assess_cases
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 
 _UNLIMITED: Final = 2**63 - 1
@@ -254,13 +256,21 @@ class VenueLedger:
             log = logs[tx.log]
             return results.ConflictTap(log.log_id, log.certificate.name, tx.seq, tx.named_operation, tx.amount_minor)
 
-        posted = [
-            results.PostedConflict(
-                wristband, conflict.consumed, conflict.at_risk_minor, tuple(map(tap, conflict.facts))
-            )
-            for wristband in self._rows.prefetch_taps(self._rows.cards_in_conflict(limit))
-            for conflict in self._accounts.account(wristband).conflicts
-        ]
+        source, posted = self.cases(), []
+        for wristband in source.disputed_wristbands():
+            account = self._accounts.account(wristband)
+            posted += [
+                results.PostedConflict(
+                    wristband,
+                    conflict.consumed,
+                    risk.at_risk_minor,
+                    tuple(map(tap, conflict.facts)),
+                    risk.lost_minor,
+                    find_resolution(account, conflict)[0],
+                )
+                for conflict, risk in assess_cases(source, wristband, account)
+                if conflict in account.conflicts
+            ]
         return sorted(posted, key=lambda conflict: (conflict.card, conflict.consumed))[:limit]
 
     def named_devices(self, cards_max: int) -> list[results.ImplicatedDevice]:
@@ -433,6 +443,12 @@ class VenueLedger:
     def borne_by_venue(self, limit: int) -> list[results.PostedReimbursement]:
         """Return up to `limit` reimbursements to owners of cloned wristbands."""
         return closing.list_reimbursements(self._rows, self._accounts, self._logs, limit)
+
+    def credited_top_ups(self) -> int:
+        """Return the sum of the managers' credits for missing top-ups, in minor units."""
+        wristbands = self._rows.prefetch_taps(dict(self._accounts.claims()))
+        accounts = (self._accounts.account(wristband) for wristband in wristbands)
+        return sum(credit.amount_minor for account in accounts for credit in account.borne if credit.is_top_up)
 
     def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
         return closing.vouchers_used_twice(self._rows, self._logs)

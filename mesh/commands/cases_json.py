@@ -72,11 +72,12 @@ def _account_fields(card: bytes, account: WristbandAccount) -> Fields:
 def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
     return {
         **_identity_fields(case.card, case.conflict.consumed),
-        "at_risk_minor": case.at_risk_minor,
+        **case.risk._asdict(),
         "balance_minor": case.account.balance_minor,
         "credited_minor": case.credited_minor,
         "is_blocked": case.is_blocked,
         "is_replaced": case.is_replaced,
+        "is_use_after_reissue": case.is_use_after_reissue,
         "resolution": None if case.resolution is None else case.resolution.value,
         "is_voided": case.conflict.basis is Basis.VOIDED,
         "decision": _decision_fields(source, case),

@@ -13,6 +13,7 @@ from mesh.entries.case_decision import CaseAction
 from mesh.shell.office.cases import RecordedDecision, RecordedTopUpCredit
 from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.risk import Risk
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3
@@ -28,12 +29,13 @@ def list_lines(document: Fields, *, only_open: bool) -> Iterator[str]:
         yield "No open case is known here." if only_open else "No double spend is known here."
         return
     rows = [
-        (case["id"], _status(case), money(case["at_risk_minor"]), "; ".join(map(_first_tap, case["branches"])))
+        (case["id"], _status(case), *map(money, _risk(case)), "; ".join(map(_first_tap, case["branches"])))
         for case in cases
     ]
-    yield from _table([("CASE", "STATUS", "AT RISK", "SPENT AT"), *rows])
-    at_risk = [case["at_risk_minor"] for case in cases if case["resolution"] is None]
-    yield f"{len(at_risk)} open, with {money(sum(at_risk))} at risk. For details: tapmesh cases show CASE"
+    yield from _table([("CASE", "STATUS", "AT RISK", "LOST", "SPENT AT"), *rows])
+    total = Risk(*map(sum, zip(*map(_risk, cases), strict=True)))
+    open_count = sum(case["resolution"] is None for case in cases)
+    yield f"{open_count} open. In total: {total.describe(money)}. For details: tapmesh cases show CASE"
 
 
 def show_lines(document: Fields) -> Iterator[str]:
@@ -41,7 +43,7 @@ def show_lines(document: Fields) -> Iterator[str]:
     for index, case in enumerate(document["cases"]):
         if index:
             yield ""
-        yield f"Case {case['id']}: {_status(case)}, {money(case['at_risk_minor'])} at risk"
+        yield f"Case {case['id']}: {_status(case)}, {_risk(case).describe(money)}"
         state = "was replaced" if case["is_replaced"] else "is blocked" if case["is_blocked"] else "can pay again"
         credited = f", after a credit of {money(case['credited_minor'])}" if case["credited_minor"] else ""
         yield f"Wristband {case['wristband']} {state}. Its account has {money(case['balance_minor'])}{credited}."
@@ -126,10 +128,21 @@ def _status_lines(case: Fields) -> Iterator[str]:
     elif case["resolution"] is None:
         if decision is not None:
             yield "That decision does not cover all of these taps, so the case is open again."
-        yield "Ask the guest which branch is theirs. Then, at the office, run one of:"
-        for action in ("unblock --keep BRANCH", "credit --keep BRANCH", "write-off"):
-            yield f"  tapmesh cases resolve {case['id']} {action} --venue DIR"
-        yield f"If only part of a branch is the guest's, see: tapmesh cases history {case['wristband']}"
+        yield from _after_reissue_lines(case) if case["is_use_after_reissue"] else _clone_lines(case)
+
+
+def _clone_lines(case: Fields) -> Iterator[str]:
+    yield "Ask the guest which branch is theirs. Then, at the office, run one of:"
+    for action in ("unblock --keep BRANCH", "credit --keep BRANCH", "write-off"):
+        yield f"  tapmesh cases resolve {case['id']} {action} --venue DIR"
+    yield f"If only part of a branch is the guest's, see: tapmesh cases history {case['wristband']}"
+
+
+def _after_reissue_lines(case: Fields) -> Iterator[str]:
+    yield "The old wristband was also used at a device that did not know of the reissue. The replacement still works."
+    if case["at_risk_minor"]:
+        yield f"To credit purchases that were not the guest's, see: tapmesh cases history {case['wristband']}"
+    yield f"To close the case without a credit: tapmesh cases resolve {case['id']} write-off --venue DIR"
 
 
 def proof_lines(proof: Fields) -> Iterator[str]:
@@ -213,6 +226,10 @@ def _next_step(case: DoubleSpendCase, action: CaseAction, money: _Money) -> str:
 def _money_format(document: Fields) -> _Money:
     """Format amounts in the venue's currency, or in minor units while that is unknown."""
     return str if document["currency"] is None else Currency(document["currency"], document["exponent"]).format
+
+
+def _risk(case: Fields) -> Risk:
+    return Risk(case["at_risk_minor"], case["lost_minor"])
 
 
 def _status(case: Fields) -> str:

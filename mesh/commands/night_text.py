@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.currency import Currency
@@ -24,7 +24,8 @@ def night_lines(report: NightReport) -> Iterator[str]:
     states = Counter(bar.state.replace("_", " ") for bar in report.devices)
     sections = {
         "Problems, worst first": _problem_lines(report),
-        "Where the event's money is": _money_lines(report, wording),
+        "Where the event's money is": _amount_lines(report.money_places(), wording),
+        "Where it came from": _source_lines(report, wording),
         f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged(
             [(_bar_line(bar, wording), bar.is_complete) for bar in report.devices], "that are in"
         ),
@@ -62,18 +63,16 @@ def _problem_lines(report: NightReport) -> Iterator[str]:
         yield f"   {problem.remedy}"
 
 
-def _money_lines(report: NightReport, wording: Wording) -> Iterator[str]:
-    money = report.money
-    places = {
-        "on wristbands": money.on_wristbands_minor,
-        "at bars only": money.at_bars_minor,
-        "on phones": money.on_phones_minor,
-        "at the gateway": money.at_gateway_minor,
-        "in the ledger": money.in_ledger_minor,
-        "top-ups": money.top_ups_minor,
-        "  not in ledger": money.unsettled_top_ups_minor,
-    }
-    return (f"{place:<15} {wording.money(amount):>18}" for place, amount in places.items())
+def _amount_lines(amounts: Mapping[str, int], wording: Wording) -> Iterator[str]:
+    return (f"{label:<29} {wording.money(amount):>18}" for label, amount in amounts.items())
+
+
+def _source_lines(report: NightReport, wording: Wording) -> Iterator[str]:
+    yield from _amount_lines({label: amount for label, amount in report.money_sources().items() if amount}, wording)
+    if unsettled_minor := report.money.unsettled_top_ups_minor:
+        yield f"Of the top-ups less payouts, {wording.money(unsettled_minor)} is not in the ledger yet."
+    if at_risk_minor := report.totals.at_risk_minor:
+        yield f"Open cases put another {wording.money(at_risk_minor)} at risk."
 
 
 def _bar_line(bar: SellingDevice, wording: Wording) -> str:

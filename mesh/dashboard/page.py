@@ -60,19 +60,24 @@ def _money(report: NightReport) -> Markup:
         "on phones": money.on_phones_minor,
         "at the gateway": money.at_gateway_minor,
     }
-    places = {"on wristbands": money.on_wristbands_minor, **pending, "in the ledger": money.in_ledger_minor}
     is_blocked = any(problem.severity is Severity.BLOCKING for problem in report.problems)
     steps = (
         tag("li.pending" if is_blocked and pending.get(place) else "li", tag("b", amount(report, minor)), " ", place)
-        for place, minor in places.items()
+        for place, minor in report.money_places().items()
     )
     settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Share in the ledger")
-    top_ups = f"Top-ups less payouts: {amount(report, money.top_ups_minor)}"
-    if money.unsettled_top_ups_minor:
-        top_ups += f", of which {amount(report, money.unsettled_top_ups_minor)} not yet in the ledger"
-    content = tag("ol.way", steps), bar if settled_minor or pending_minor else None, sections.note(top_ups)
+    content = tag("ol.way", steps), bar if settled_minor or pending_minor else None, sections.note(_sources(report))
     return sections.section("money", f"Where the money is, {report.currency}", content)
+
+
+def _sources(report: NightReport) -> str:
+    """Describe the amounts that add up to the same total as the places."""
+    (label, top_ups_minor), *others = report.money_sources().items()
+    text = f"{label.capitalize()}: {amount(report, top_ups_minor)}"
+    if report.money.unsettled_top_ups_minor:
+        text += f", of which {amount(report, report.money.unsettled_top_ups_minor)} not yet in the ledger"
+    return "; ".join((text, *(f"{label}: {amount(report, minor)}" for label, minor in others if minor)))
 
 
 def _problems(report: NightReport) -> Markup:

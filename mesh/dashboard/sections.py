@@ -60,7 +60,7 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Markup
 def cases(report: NightReport) -> Markup:
     def card(case: Case) -> Markup:
         state = tag("mark", "open") if case.resolution is None else tag("span", case.resolution.replace("_", " "))
-        at_risk = tag("data", f"{report.currency} {amount(report, case.at_risk_minor)} at risk")
+        at_risk = tag("data", case.risk.describe(lambda minor: f"{report.currency} {amount(report, minor)}"))
         taps = (
             tag(
                 "li",
@@ -73,7 +73,7 @@ def cases(report: NightReport) -> Markup:
         title = tag("p", tag("b", f"Wristband {case.wristband}"), tag("span", f"case {case.id}"), state, at_risk)
         return tag("article.case", title, tag("ul", taps), _block_status(report, case))
 
-    ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -case.at_risk_minor))
+    ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -sum(case.risk)))
     content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None is known.")
     return section("cases", "Double spends", content)
 

@@ -143,7 +143,7 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
         "resent": observed.resent,
         "replayed_new": observed.changed,
         "lost": count_lost_entries(logs, ledger),
-        "clone_cost_minor": sum(conflict["at_risk_minor"] for conflict in ledger["conflicts"]),
+        "clone_cost_minor": ledger["at_risk_minor"] + ledger["lost_minor"],
     }
     checks = {
         "the approvals shown match the readers' logs": _approved_amounts(demo.children.history) == logs.taps_by_id(),

@@ -302,15 +302,13 @@ def _check_standing(
 
 def _blocked(standing: WristbandStanding, terms: VenueTerms, name_of: Callable[[bytes], str]) -> TapRefusal:
     taps = tuple(tap for conflict in standing.conflicts for tap in conflict.taps)
-    at_risk = sum(conflict.at_risk_minor for conflict in standing.conflicts)
     spends = join_with_word(_("and"), (describe_tap(tap, terms.currency, name_of) for tap in taps))
-    return TapRefusal(
-        DeclineReason.HELD,
-        _("This wristband is held: one state of it was spent twice, {spends}; {amount} at risk. Do not serve.").format(
-            spends=spends, amount=terms.currency.format(at_risk)
-        ),
-        taps=taps,
-    )
+    if standing.at_risk_minor:
+        text = _("This wristband is held: one state of it was spent twice, {spends}; {amount} at risk. Do not serve.")
+    else:
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked after a double spend, {spends}.")
+    amount = terms.currency.format(standing.at_risk_minor)
+    return TapRefusal(DeclineReason.HELD, text.format(spends=spends, amount=amount), taps=taps)
 
 
 def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:

@@ -11,12 +11,15 @@ checked     60.00    35.00, 4.00, 7.00                       the 7.00 is after t
 """
 
 import json
+from operator import itemgetter
 
 import psycopg
 import pytest
 
+from mesh.views.wristbands.number import wristband_number
 from tests.ondisk.event import unpack_event, wait_until
 from tests.ondisk.test_released_events import assert_includes
+from tests.programs import unwrap
 from tests.system.deployment import Reader, peer_option, port_of, start_gateway, start_settlement, use_database
 
 BALANCES = [10_000, 5000 - 200, 4000 - 650, 6000 - 3900, 2000 - 300, 3000 - 800 - 1200]
@@ -29,6 +32,9 @@ ACCOUNTS = {
     "suspense": 700,
     "moved": 0,
 }
+
+RISKS = {"reimbursed": (0, 300), "unblocked": (0, 450), "open": (1200, 0), "overdrawn": (500, 1300), "lost": (0, 950)}
+"""At risk and lost. The overdrawn guest may be owed 5.00."""
 
 
 @pytest.fixture
@@ -47,13 +53,29 @@ def move_to_postgres(event, address):
     use_database(event.directory / "settlement", address)
 
 
+def assert_risks(event, cases):
+    guests = {number: guest for guest, number in event.numbers.items()}
+    numbers = [case.get("wristband") or wristband_number(bytes.fromhex(case["card"])) for case in cases]
+    amounts = map(itemgetter("at_risk_minor", "lost_minor"), cases)
+    assert dict(zip(map(guests.get, numbers), amounts, strict=True)) == RISKS
+
+
 def test_ledger_and_devices_report_what_the_release_did(event):
     for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
-        assert_includes(event.report(command, device), recorded, command)
+        current = event.report(command, device)
+        if key := {"cases list": "cases", "settlement show": "conflicts"}.get(command):
+            assert_risks(event, current[0][key])
+            for cases in (current[0][key], recorded[0][key]):
+                cases.sort(key=itemgetter("card"))
+                for case in cases:
+                    del case["at_risk_minor"]  # The release included resolved cases, losses and reissues.
+        assert_includes(current, recorded, command)
     (ledger,) = event.report("settlement show", "settlement")
     assert (ledger["accounts"], [row["left_minor"] for row in ledger["left"]]) == (ACCOUNTS, BALANCES)
     (night,) = event.report("night", "bar-a")
     assert (night["is_complete"], night["money"]["on_wristbands_minor"]) == (True, sum(BALANCES))
+    assert_risks(event, night["cases"])
+    assert {(one["at_risk_minor"], one["lost_minor"]) for one in (ledger, night["totals"])} == {(1700, 3000)}
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
 
 
@@ -61,6 +83,14 @@ def test_archive_verifies(event):
     root = event.directory / "gateway" / "root.pem"
     checked = json.loads(event.run("night", "verify", event.directory / "night-1.zip", "--root", root, "--json"))
     assert (checked["is_complete"], checked["report"]["money"]["on_wristbands_minor"]) == (True, sum(BALANCES))
+    assert_risks(event, checked["report"]["cases"])
+
+
+def test_night_shows_each_amount_once(event):
+    text = unwrap(event.run("night", "--dir", event.directory / "gateway"))
+    assert "on wristbands EUR 229.50" in text and "in the ledger EUR 130.48" in text
+    assert "payouts EUR 320.00 cash, card and voucher sales EUR 2.98 lost EUR 30.00 in suspense EUR 7.00" in text
+    assert "another EUR 17.00 at risk" in text and "100.00 at risk" not in text
 
 
 @pytest.mark.full

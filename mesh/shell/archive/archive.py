@@ -39,10 +39,10 @@ _COMPARED_KEYS: Final = {
     "devices": ("serial", "is_complete", "missing_entries", "unsettled_entries", "money"),
     "drawers": ("serial", "z", "expected_minor", "counted_minor", "difference_minor"),
     "losses": ("account", "reason", "amount_minor", "wristband"),
-    "cases": ("id", "at_risk_minor", "resolution"),
 }
 """The facts in the report's lists. Its sentences may change with the version and the time zone."""
 _COMPARED_VALUES: Final = ("night", "is_complete", "earlier_nights", "currency", "exponent", "money")
+_CASE_KEYS: Final = ("id", "at_risk_minor", "lost_minor", "resolution")
 
 Progress: TypeAlias = Callable[[int, int], None]
 """Receives the number of logs that have been verified, and their total."""
@@ -198,10 +198,24 @@ def _compare_reports(stated: dict[str, Any], computed: dict[str, Any]) -> None:
     different += [
         key for key, facts in _COMPARED_KEYS.items() if _select(stated.get(key), facts) != _select(computed[key], facts)
     ]
+    different += _compare_cases(stated, computed)
     if different:
         raise BadArchive(
             f"its report differs from its entries in: {', '.join(different)}. By the entries: {computed['verdict']}"
         )
+
+
+def _compare_cases(stated: dict[str, Any], computed: dict[str, Any]) -> Iterator[str]:
+    """Yield the keys that differ. A report without `totals` assessed cases by other rules, so they need only exist."""
+    if "totals" not in stated:
+        stated_ids = _select(stated.get("cases"), ["id"])
+        if stated_ids is None or not set(stated_ids) <= set(_select(computed["cases"], ["id"]) or ()):
+            yield "cases"
+        return
+    if stated["totals"] != computed["totals"]:
+        yield "totals"
+    if _select(stated.get("cases"), _CASE_KEYS) != _select(computed["cases"], _CASE_KEYS):
+        yield "cases"
 
 
 def _select(rows: object, keys: Iterable[str]) -> list[str] | None:

@@ -12,6 +12,7 @@ from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.risk import Risk, assess_at_reader
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
 """Smaller downloads appear only in JSON output."""
@@ -93,12 +94,12 @@ def _emit_revocation(notice: notices.RevocationReceived, device: Device, output:
 
 def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, output: Output) -> None:
     amount = amount_formatter(device)
-    at_risk = notice.conflict.at_risk_minor
+    risk = assess_at_reader(device.cards.account(notice.conflict.card)).get(notice.conflict.consumed, Risk())
     # Use the proof rather than the view, so that everything shown is independently verifiable.
     taps = verify_proof(notice.case, device.root).taps
     places = " and ".join(_describe_tap(tap, amount) for tap in taps)
     text = (
-        f"DOUBLE SPEND of wristband {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
+        f"DOUBLE SPEND of wristband {notice.conflict.card.hex()}: {risk.describe(amount)}. One record was spent at "
         f"{places}. The wristband is now blocked here; both bars are paid. "
         f"See 'tapmesh cases show {wristband_number(notice.conflict.card)}'"
     )
@@ -107,7 +108,7 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
         text,
         card=notice.conflict.card.hex(),
         consumed=notice.conflict.consumed.hex(),
-        at_risk_minor=at_risk,
+        **risk._asdict(),
         surfaced_at=unix_ms(),
         taps=[_tap_fields(tap) for tap in taps],
         case=notice.case.hex(),

@@ -89,6 +89,7 @@ def night_report(
         cases=cases,
         latency=presence.latency,
         backlogs=backlogs,
+        totals=money.totals,
     )
 
 

@@ -1,4 +1,4 @@
-"""The double spends of the night report, with a problem for each open case."""
+"""The double spends of the night report, with a problem for each case that needs a decision."""
 
 from __future__ import annotations
 
@@ -7,14 +7,21 @@ from functools import cache
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.transaction import Transaction
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.report import Case, CaseTap, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.cases import DoubleSpendCase, find_cases
+from mesh.views.wristbands.cases import DoubleSpendCase, find_cases, read_entry
 from mesh.views.wristbands.evidence import DoubleSpendProof
+from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.views.wristbands.number import wristband_number
+
+
+class _EntryNotStored(Exception):
+    """A tap is known only from a proof."""
 
 
 class HeldCases:
@@ -38,6 +45,19 @@ class HeldCases:
     def account(self, card: bytes) -> WristbandAccount:
         return self._cards.account(card)
 
+    def has_gaps(self, card: bytes) -> bool:
+        account = self.account(card)
+        transactions = (*account.counted, *account.uncounted)
+        try:
+            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed)
+        except _EntryNotStored:
+            return True
+
+    def _record_consumed(self, transaction: Transaction) -> bytes:
+        if (entry := read_entry(self, transaction)) is None:
+            raise _EntryNotStored
+        return record_consumed(decode_tap(entry.body), transaction)
+
     def genesis(self, log: int) -> Genesis:
         return self._holdings.geneses[self._log_ids[log]]
 
@@ -51,7 +71,13 @@ class HeldCases:
 def cases_section(holdings: Holdings, wording: Wording) -> tuple[tuple[Case, ...], list[Problem]]:
     """Return all cases, the open ones first, and their problems."""
     cases = find_cases(HeldCases(holdings))
-    return tuple(map(_summarise, cases)), [_problem(case, wording) for case in cases if case.resolution is None]
+    return tuple(map(_summarise, cases)), [_problem(case, wording) for case in cases if _needs_decision(case)]
+
+
+def _needs_decision(case: DoubleSpendCase) -> bool:
+    """A finder's purchases that cost the guest nothing are reported once, as a loss."""
+    is_plain_loss = case.is_use_after_reissue and case.risk.lost_minor and not case.at_risk_minor
+    return case.resolution is None and not is_plain_loss
 
 
 def _summarise(case: DoubleSpendCase) -> Case:
@@ -61,7 +87,7 @@ def _summarise(case: DoubleSpendCase) -> Case:
         if tap.time_ms is not None
     )
     resolution = None if case.resolution is None else case.resolution.value
-    return Case(case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps)
+    return Case(case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps, case.risk.lost_minor)
 
 
 def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
@@ -69,7 +95,10 @@ def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
     first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
     places = f"{first} and {len(others)} other bars" if len(others) > 1 else " and ".join((first, *others))
     event = "Double spend" if case.decision is None else "New double spend"
-    text = f"{event} of wristband {number} at {places}: {wording.money(at_risk_minor)} at risk."
+    text = f"{event} of wristband {number} at {places}: {case.risk.describe(wording.money)}."
+    if case.is_use_after_reissue:
+        bar = next(branch.taps[0].device for branch in case.branches if not branch.is_reissue)
+        text = f"Wristband {number} was replaced, but also used at {bar}: {case.risk.describe(wording.money)}."
     command = f"'tapmesh cases show {number}'"
     remedy = f"See {command}, and resolve it at the office."
     if not case.is_replaced:

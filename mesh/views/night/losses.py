@@ -88,11 +88,11 @@ def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
 
 
 def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wording) -> Iterator[Problem]:
-    """Yield one problem for each reason. Reimbursements, and the losses of resolved cases, need no action."""
+    """Yield one problem for each reason. Credits, and the losses of resolved cases, need no action."""
     resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
     undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
     for reason, group in _by_reason(undecided).items():
-        if reason is LossReason.REIMBURSEMENT:
+        if group[0].account == LossAccount.BORNE_BY_VENUE:
             continue
         first, device, amount_minor = group[0], _only_device(group), _total(group)
         if len(group) == 1:

@@ -20,8 +20,9 @@ from mesh.entries.transaction import MOVED_AWAY
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
-from mesh.views.night.wristbands import TapReader, unexplained_reads
+from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
+from mesh.views.wristbands.missing_writes import unexplained_reads
 
 WRISTBANDS_MAX: Final = 1000
 """The most wristbands whose gaps are examined. Each takes a signature check, and fewer still give a lower bound."""

@@ -13,10 +13,12 @@ from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.views.night.missing_money import MissingMoney, find_missing_money
 from mesh.views.night.nights import Night
 from mesh.views.night.registers import MoneyLog, read_registers
-from mesh.views.night.report import Case, DeviceMoney, Drawer, Loss, MoneyPlaces, Problem, Severity
+from mesh.views.night.report import Case, DeviceMoney, Drawer, EventTotals, Loss, MoneyPlaces, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.sales.running_totals import add_up
+from mesh.views.wristbands.losses import LossAccount, LossReason
+from mesh.views.wristbands.risk import assess_event
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +26,7 @@ class MoneySection:
     devices: Mapping[int, DeviceMoney]
     """By serial, for every selling device."""
     places: MoneyPlaces
+    totals: EventTotals
     drawers: tuple[Drawer, ...]
     losses: tuple[Loss, ...]
     problems: tuple[Problem, ...]
@@ -42,13 +45,15 @@ def money_section(
     drawers = drawers_of_night(shifts, _logs_of(nights[: number - 1]), _logs_of(nights[number:]))
     closed = {str(part.device.serial) for part in nights[number - 1].devices if part.close is not None}
     losses = list_losses(holdings, wristbands.losses)
+    places = _places(holdings, logs.values(), missing, wristbands.balance_minor)
     return MoneySection(
         devices={
             device.serial: _device_money(registers.get(device.serial, ()), missing[device.serial])
             for device in holdings.views.devices.all()
             if device.roles & SELLING
         },
-        places=_places(holdings, logs.values(), missing, wristbands.balance_minor),
+        places=places,
+        totals=_totals(logs.values(), places, losses, cases),
         drawers=tuple(drawers),
         losses=tuple(shorten_losses(losses)),
         problems=(
@@ -92,6 +97,24 @@ def _places(
         in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in missing.values()),
         top_ups_minor=settled.top_ups_minor + unsettled.top_ups_minor,
         unsettled_top_ups_minor=unsettled.top_ups_minor,
+    )
+
+
+def _totals(
+    logs: Iterable[MoneyLog], places: MoneyPlaces, losses: Sequence[Loss], cases: Iterable[Case]
+) -> EventTotals:
+    stored = add_up(part for log in logs for part in (log.settled, log.unsettled))
+    sales_minor = places.at_bars_minor + places.on_phones_minor + places.at_gateway_minor + places.in_ledger_minor
+    balances_minor = Counter[str]()
+    for loss in losses:
+        balances_minor[loss.account] += loss.amount_minor
+    credited_minor = sum(loss.amount_minor for loss in losses if loss.reason == LossReason.MISSING_TOP_UP)
+    return EventTotals(
+        *assess_event((case.at_risk_minor for case in cases), balances_minor, credited_minor),
+        credited_top_ups_minor=credited_minor,
+        suspense_minor=balances_minor[LossAccount.SUSPENSE],
+        other_sales_minor=stored.other_sales_minor,
+        missing_sales_minor=sales_minor - stored.sales_minor,
     )
 
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from mesh.views.wristbands.risk import Risk
+
 
 class DeviceState(StrEnum):
     CLOSED = "closed"
@@ -154,6 +156,21 @@ class MoneyPlaces:
 
 
 @dataclass(frozen=True, slots=True)
+class EventTotals:
+    """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups."""
+
+    at_risk_minor: int = 0
+    lost_minor: int = 0
+    suspense_minor: int = 0
+    credited_top_ups_minor: int = 0
+    """The managers' credits for top-ups whose entries are lost or untrusted."""
+    other_sales_minor: int = 0
+    """Sales less refunds by cash, card and voucher."""
+    missing_sales_minor: int = 0
+    """The sales in `MoneyPlaces` whose entries are not stored, so that its balances still include them."""
+
+
+@dataclass(frozen=True, slots=True)
 class Drawer:
     """One shift of a register's cash drawer. The last three fields are None until it is counted."""
 
@@ -197,6 +214,11 @@ class Case:
     resolution: str | None
     """None while the case is open."""
     taps: tuple[CaseTap, ...]
+    lost_minor: int = 0
+
+    @property
+    def risk(self) -> Risk:
+        return Risk(self.at_risk_minor, self.lost_minor)
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,3 +295,27 @@ class NightReport:
     cases: tuple[Case, ...]
     latency: TapLatency | None
     backlogs: tuple[ZoneBacklog, ...] = ()
+    totals: EventTotals = EventTotals()
+
+    def money_places(self) -> dict[str, int]:
+        """Return where the money is, with each amount in one place. Their sum equals that of `money_sources`."""
+        money = self.money
+        return {
+            "on wristbands": max(0, money.on_wristbands_minor - self.totals.missing_sales_minor),
+            "at bars only": money.at_bars_minor,
+            "on phones": money.on_phones_minor,
+            "at the gateway": money.at_gateway_minor,
+            "in the ledger": money.in_ledger_minor,
+        }
+
+    def money_sources(self) -> dict[str, int]:
+        """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""
+        totals = self.totals
+        return {
+            "top-ups less payouts": self.money.top_ups_minor,
+            "top-ups credited by a manager": totals.credited_top_ups_minor,
+            "cash, card and voucher sales": totals.other_sales_minor,
+            "lost": totals.lost_minor,
+            "in suspense": totals.suspense_minor,
+            "entries not received": max(0, totals.missing_sales_minor - self.money.on_wristbands_minor),
+        }

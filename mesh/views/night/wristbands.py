@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cache
 from typing import NamedTuple
@@ -11,11 +10,11 @@ from typing import NamedTuple
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.fields import BODY
 from mesh.entries.tap_body import TapBody, decode_tap
-from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.errors import StorageError
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions
-from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
+from mesh.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.views.wristbands.overview import scan_wristbands
 
 
@@ -78,9 +77,3 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
             devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)
             findings.losses.append(AttributedLoss(card, loss, devices))
     return findings
-
-
-def unexplained_reads(transactions: tuple[Transaction, ...]) -> Iterator[Transaction]:
-    """Yield the taps of a wristband that read a record which none of them wrote."""
-    written = {BLANK, *(txn.written for txn in transactions)}
-    return (txn for txn in transactions if txn.consumed not in written and txn.operation != MOVED_AWAY)

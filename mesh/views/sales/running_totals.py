@@ -60,6 +60,8 @@ class Totals(NamedTuple):
     """Every tap and every other payment, as a positive amount (:mod:`mesh.views.monitoring.money_at_risk`)."""
     control_minor: int = 0
     """Sale taps less void taps, which an acknowledgement states too."""
+    other_sales_minor: int = 0
+    """The part of `sales_minor` that was not paid with wristbands."""
 
 
 def add_up(parts: Iterable[Totals]) -> Totals:
@@ -130,7 +132,7 @@ def _tap_totals(operation: int, amount_minor: int, supplement: Supplement | None
 
 def _receipt_totals(postings: Sequence[Posting]) -> Totals:
     paid = [one.amount_minor for one in postings if one.is_tender and one.method is not PaymentMethod.WRISTBAND]
-    return Totals(sum(paid), 0, *_cash(postings), sum(map(abs, paid)))
+    return Totals(sum(paid), 0, *_cash(postings), sum(map(abs, paid)), 0, sum(paid))
 
 
 def _till_movement(seq: int, body: bytes, supplement: Supplement | None) -> Movement:

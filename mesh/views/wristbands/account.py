@@ -58,7 +58,7 @@ class ConflictBranches:
 
     @property
     def at_risk_minor(self) -> int:
-        """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
+        """The debits of all branches except the smallest. Reports use :mod:`mesh.views.wristbands.risk` instead."""
         return sum(self.totals_minor) - min(self.totals_minor)
 
 

@@ -10,14 +10,12 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
 from typing import Final, Protocol
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
-from mesh.entries.case_decision import CaseAction
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -31,16 +29,18 @@ from mesh.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
-from mesh.views.wristbands.decisions import blocking_conflicts, covering_decisions
-from mesh.views.wristbands.disputes import disputable_taps
+from mesh.views.wristbands.case_status import Resolution, find_resolution
+from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.evidence import DoubleSpendProof, prove_double_spend
 from mesh.views.wristbands.number import DIGITS, wristband_number
 from mesh.views.wristbands.reimbursements import credits_for, net_debit
 from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
+from mesh.views.wristbands.risk import Risk, assess_wristband
 
 _ID_SUFFIX_DIGITS: Final = 8
 _BRANCH_NAME_DIGITS: Final = 6
 _CASES_SUGGESTED_MAX: Final = 8
+_UNASSESSED: Final = Risk()
 
 
 class NoSuchCase(LocalError):
@@ -67,25 +67,13 @@ class CaseSource(Protocol):
 
     def account(self, card: bytes) -> WristbandAccount: ...
 
+    def has_gaps(self, card: bytes) -> bool:
+        """Return True if entries of the wristband are missing (:mod:`mesh.views.wristbands.missing_writes`)."""
+
     def genesis(self, log: int) -> Genesis: ...
 
     def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
         """Return the stored entries at a position. A forked log has several."""
-
-
-class Resolution(StrEnum):
-    UNBLOCKED = "unblocked"
-    CREDITED = "credited"
-    WRITTEN_OFF = "written_off"
-    REIMBURSED = "reimbursed"
-    """A till has repaid all spending of the other branches, so no decision is needed."""
-
-
-_RESOLUTIONS: Final = {
-    CaseAction.UNBLOCK: Resolution.UNBLOCKED,
-    CaseAction.CREDIT: Resolution.CREDITED,
-    CaseAction.WRITE_OFF: Resolution.WRITTEN_OFF,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +140,7 @@ class DoubleSpendCase:
     """None while the case is open."""
     decision: SignedDecision | None
     """The decision that resolves the case, which may be that of an enclosing case. In an open case, an outdated one."""
+    risk: Risk
 
     @property
     def id(self) -> str:
@@ -159,10 +148,7 @@ class DoubleSpendCase:
 
     @property
     def at_risk_minor(self) -> int:
-        """The debits of all branches except the guest's. Until a manager names that, it is taken to be the smallest."""
-        kept = b"" if self.decision is None else self.decision.body.kept
-        totals = dict(zip((first.written for first in self.conflict.facts), self.conflict.totals_minor, strict=True))
-        return sum(totals.values()) - totals[kept] if kept in totals else self.conflict.at_risk_minor
+        return self.risk.at_risk_minor
 
     @property
     def credited_minor(self) -> int:
@@ -173,6 +159,11 @@ class DoubleSpendCase:
     def is_replaced(self) -> bool:
         """True if the account was moved to another wristband."""
         return bool(outgoing_reissues(self.account))
+
+    @property
+    def is_use_after_reissue(self) -> bool:
+        """True if there was no clone: the only wristband was used at a reader that did not know of its reissue."""
+        return sorted(branch.is_reissue for branch in self.branches) == [False, True]
 
     @property
     def is_blocked(self) -> bool:
@@ -191,28 +182,37 @@ def branch_name(first_record: bytes) -> str:
 
 
 def find_cases(source: CaseSource) -> list[DoubleSpendCase]:
-    """Return all cases: the open ones first, then by descending amount at risk."""
+    """Return all cases: the open ones first, then the largest."""
     cases = [case for card in source.disputed_wristbands() for case in cases_of(source, card)]
-    return sorted(cases, key=lambda case: (case.resolution is not None, -case.at_risk_minor, case.id))
+    return sorted(cases, key=lambda case: (case.resolution is not None, -sum(case.risk), case.id))
 
 
 def cases_of(source: CaseSource, card: bytes) -> Iterator[DoubleSpendCase]:
     """Yield the cases of one wristband."""
     account = source.account(card)
-    for conflict in (*account.conflicts, *_reissues_of_different_records(source, account)):
-        yield build_case(source, card, account, conflict)
+    for conflict, risk in assess_cases(source, card, account):
+        yield build_case(source, card, account, conflict, risk)
+
+
+def assess_cases(source: CaseSource, card: bytes, account: WristbandAccount) -> list[tuple[ConflictBranches, Risk]]:
+    """Return the cases of a wristband with their amounts, without reading the entries of their branches."""
+    if not (conflicts := (*account.conflicts, *_reissues_of_different_records(source, account))):
+        return []
+    risks = assess_wristband(account, conflicts, has_gaps=account.balance_minor < 0 and source.has_gaps(card))
+    return [(conflict, risks[conflict.consumed]) for conflict in conflicts]
 
 
 def build_case(
-    source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches
+    source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches, risk: Risk = _UNASSESSED
 ) -> DoubleSpendCase:
+    """Read a case's taps. A case that a manager is only drafting has no `risk` yet."""
     children, branches = index_by_record_read(account.history), []
     for first in conflict.facts:
         writes = list(walk_branch(first, children))
         taps = [write for write in writes if not write.is_stand_in] or [first]
         branches.append(Branch(tuple(read_tap(source, tap) for tap in taps), tuple(write.written for write in writes)))
     branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
-    return DoubleSpendCase(card, conflict, account, tuple(branches), *_resolution(account, conflict))
+    return DoubleSpendCase(card, conflict, account, tuple(branches), *find_resolution(account, conflict), risk)
 
 
 def read_entry(source: CaseSource, position: Transaction | SignedDecision) -> Entry | None:
@@ -233,30 +233,6 @@ def _reissues_of_different_records(source: CaseSource, account: WristbandAccount
         if (entry := read_entry(source, reissue)) is not None
     }
     return [conflict for conflict in conflicting_reissues(account, after) if not conflict.consumed]
-
-
-def _resolution(
-    account: WristbandAccount, conflict: ConflictBranches
-) -> tuple[Resolution | None, SignedDecision | None]:
-    own = next((signed for signed in account.decisions if signed.body.consumed == conflict.consumed), None)
-    if covering := covering_decisions(account, conflict):
-        decision = own if own is not None and own in covering else covering[0]
-        return _RESOLUTIONS[decision.body.action], decision
-    return (Resolution.REIMBURSED if _is_reimbursed(account, conflict) else None), own
-
-
-def _is_reimbursed(account: WristbandAccount, conflict: ConflictBranches) -> bool:
-    """Return True if a till has repaid one of two branches in full."""
-    decided = {signed.entry_id for signed in account.decisions}
-    children = index_by_record_read(account.history)
-    branches = (list(walk_branch(first, children)) for first in conflict.facts)
-    return len(conflict.facts) == 2 and any(
-        credit.amount_minor >= net_debit(disputable_taps(account, conflict.consumed, branch))
-        for branch in branches
-        for credit in credits_for(account, conflict.consumed)
-        if credit.entry_id not in decided and branch[0].written != conflict.consumed
-        if any(tap.tap_id == credit.tap_id for tap in branch)
-    )
 
 
 def _digits(name: str) -> str:

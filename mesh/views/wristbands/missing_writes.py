@@ -10,7 +10,7 @@ A record is accounted for if
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from mesh.entries.tap_body import TapBody
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -43,6 +43,12 @@ def has_gaps(
         not (aborting_keys := given_up_by(consumed)) or not _is_aborted_write(record_read(txn), aborting_keys, known)
         for consumed, txn in missing.items()
     )
+
+
+def unexplained_reads(transactions: tuple[Transaction, ...]) -> Iterator[Transaction]:
+    """Yield the taps of a wristband that read a record which none of them wrote."""
+    written = {BLANK, *(txn.written for txn in transactions)}
+    return (txn for txn in transactions if txn.consumed not in written and txn.operation != MOVED_AWAY)
 
 
 def record_consumed(tap: TapBody, fact: Transaction) -> bytes:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
 from mesh.core.kinds import Operation
@@ -32,7 +32,7 @@ class Conflict:
     consumed: bytes
     taps: tuple[TapRef, ...]
     at_risk_minor: int
-    """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
+    """The debits of all branches except the smallest. Reports use :mod:`mesh.views.wristbands.risk` instead."""
 
 
 class WristbandStatus(Enum):
@@ -58,3 +58,5 @@ class WristbandStanding:
     """The reissue that retired this wristband and moved its account to another."""
     is_rejected_copy: bool = False
     """True if a manager unblocked another copy of the wristband, and not the one that has the presented record."""
+    at_risk_minor: int = field(default=0, compare=False)
+    """The amount at risk in the open cases of a blocked wristband (:mod:`mesh.views.wristbands.risk`)."""

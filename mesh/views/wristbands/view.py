@@ -54,6 +54,7 @@ from mesh.views.wristbands.packed_transactions import (
     may_fork,
 )
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+from mesh.views.wristbands.risk import assess_at_reader
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
 from mesh.views.wristbands.uncorroborated import uncorroborated_revoked_taps
@@ -449,6 +450,7 @@ class WristbandsView:
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
             is_rejected_copy=is_rejected,
+            at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
         )
 
     def refused(self) -> dict[tuple[bytes, int], TapRejection]:

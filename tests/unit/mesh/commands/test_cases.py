@@ -64,7 +64,8 @@ def test_device_checkpoint_and_ledger_give_the_same_cases_and_proof(scene, tmp_p
     device, ledger = device_with(scene, tmp_path / "device"), ledger_with(scene, tmp_path / "ledger")
     document = json.loads(run("list", device, "--json"))
     (case,) = document["cases"]
-    assert (case["resolution"], case["at_risk_minor"], case["credited_minor"]) == ("unblocked", 3300, 3300)
+    assert (case["resolution"], case["at_risk_minor"], case["credited_minor"]) == ("unblocked", 0, 3300)
+    assert case["lost_minor"] == 3300
     assert sorted(branch["spent_minor"] for branch in case["branches"]) == [200, 1000, 3100]
     assert (case["decision"]["manager"], case["is_blocked"]) == ("office", False)
     assert "No open case" in run("list", device, "--open")

@@ -127,6 +127,7 @@ def test_signer_cannot_misstate_the_entries(event, archive):
     bad_signature = sale[:-2] + (b"0\n" if sale[-2:] != b"0\n" else b"1\n")
     hidden = {**manifest["withheld"][0], "log_id": event.bar.log_id.hex(), "id": event.bar.head_id.hex()}
     hidden |= {"seq": 1, "prev": event.bar.ids[0].hex()}
+    without_totals = {key: value for key, value in report.items() if key != "totals"}
     foreign = LogWriter(Venue("Elsewhere").device("Bar", Role.READER))
     assert event.verify(sign(event, files))["is_complete"]
     for changes, cause in (
@@ -142,6 +143,9 @@ def test_signer_cannot_misstate_the_entries(event, archive):
         ({bar: genesis, "manifest.json": json.dumps({**manifest, "withheld": [hidden]})}, "withholds"),
         ({"report.json": json.dumps({**report, "money": {**report["money"], "in_ledger_minor": 1}})}, "in: money"),
         ({"report.json": json.dumps({**report, "devices": [7]})}, "in: devices"),
+        ({"report.json": json.dumps({**report, "totals": {**report["totals"], "lost_minor": 1}})}, "in: totals"),
+        ({"report.json": json.dumps({**report, "cases": [{"id": "invented"}]})}, "in: cases"),
+        ({"report.json": json.dumps({**without_totals, "cases": [{"id": "invented"}]})}, "in: cases"),
         ({"report.json": "[" * 100_000}, "not a JSON object"),
         ({"manifest.json": json.dumps({**manifest, "night": 2})}, "do not reach night 2"),
         ({"manifest.json": json.dumps({**manifest, "settings": {"limits": {}, "name": "\x1b"}})}, "no valid 'name'"),
@@ -187,7 +191,7 @@ def test_faults_of_devices_are_archived_and_the_audit_agrees_with_the_ledger(eve
     checked, live = event.verify("out.zip"), json.loads(tapmesh("night", event.ledger, "--json", code=6))
     assert checked["untrusted"] == ["Bar F", "Till"]
     assert {loss["reason"] for loss in live["losses"]} == {"double_spend", "revoked_device", "untrusted_log"}
-    assert all(checked["report"][key] == live[key] for key in ("losses", "cases", "money"))
+    assert all(checked["report"][key] == live[key] for key in ("losses", "cases", "money", "totals"))
     assert AUDITOR.main(str(event.root), ["out.zip"], 1) == 0
     audited = json.loads(capsys.readouterr().out)
     accounts = json.loads(tapmesh("settlement", "show", "--dir", event.ledger, "--json"))["accounts"]

@@ -11,7 +11,7 @@ import pytest
 from mesh.dashboard.page import render_page
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
-from mesh.views.night.report import MoneyPlaces, Observer
+from mesh.views.night.report import EventTotals, MoneyPlaces, Observer
 from tests.night_reports import NOW_MS, bar, complete_night, festival_night, silence, troubled_night
 
 HOSTILE = "\"'><script>&"
@@ -115,3 +115,14 @@ def test_case_names_the_zones_and_bars_that_are_not_known_to_have_its_block():
     assert "forestForest bar, Lake bar1 wristband block and 1 revocation" in text_of(page, "backlogs")
     delivered = parse(complete_night())
     assert "Block not confirmed" not in text_of(delivered, "cases") and delivered.find(".//*[@id='backlogs']") is None
+
+
+def test_resolved_case_shows_its_cost_and_the_money_adds_up():
+    night = troubled_night()
+    case = replace(night.cases[0], resolution="unblocked", at_risk_minor=0, lost_minor=450)
+    money = MoneyPlaces(on_wristbands_minor=3000, at_bars_minor=1950, in_ledger_minor=2450, top_ups_minor=5000)
+    page = parse(
+        replace(night, cases=(case,), money=money, totals=EventTotals(lost_minor=450, missing_sales_minor=1950))
+    )
+    assert "EUR 4.50 lost" in text_of(page, "cases") and "at risk" not in text_of(page, "cases")
+    assert all(text in text_of(page, "money") for text in ("10.50 on wristbands", "payouts: 50.00; lost: 4.50"))

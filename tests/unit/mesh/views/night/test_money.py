@@ -1,5 +1,7 @@
 """The amounts of the night report. tests/property/test_night_money.py compares them with the ledger's."""
 
+from dataclasses import replace
+
 import pytest
 
 from mesh.core.chain import KnownHead
@@ -19,6 +21,7 @@ from mesh.views.sales.running_totals import RUN_ENTRIES
 from mesh.views.wristbands.number import wristband_number
 from tests.factory import LogWriter, Venue, Wristband
 from tests.held_logs import HeldLogs, acknowledgements
+from tests.night_reports import troubled_night
 from tests.register_log import RegisterLog, cash, line
 
 
@@ -70,6 +73,18 @@ def test_each_sale_counts_where_it_has_come_furthest(event):
 
     assert event.money(*others).places == MoneyPlaces(4300, 400, 200, 0, 100, 5000, 5000)
     assert event.money(*others, role=Role.GATEWAY).places == MoneyPlaces(4300, 0, 0, 600, 100, 5000, 5000)
+
+
+def test_a_sale_that_only_a_wristband_shows_is_in_one_place(event):
+    band = event.wristband(5000)
+    band.sell(event.far, 1950)
+    band.sell(event.bar, 500)
+    money, _ = event.without_far()
+
+    report = replace(troubled_night(), money=money.places, totals=money.totals)
+
+    assert (report.money_places()["on wristbands"], report.money_places()["at bars only"]) == (2550, 2450)
+    assert sum(report.money_places().values()) == sum(report.money_sources().values()) == 5000
 
 
 def test_a_device_has_the_amount_that_its_status_shows(event):

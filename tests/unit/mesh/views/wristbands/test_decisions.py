@@ -247,7 +247,7 @@ def test_night_report_has_a_problem_for_each_open_case(scene):
     assert all(part in problem.text for part in (number, "Bar A", "Bar B", "EUR 30.00"))
     assert f"tapmesh cases show {number}" in problem.remedy
     scene.decide(WRITE_OFF, scene.own)
-    assert cases_section(scene.replica(), wording) == ((replace(case, resolution="written_off"),), [])
+    assert cases_section(scene.replica(), wording) == ((replace(case, resolution="written_off", at_risk_minor=0),), [])
 
 
 @pytest.mark.parametrize(

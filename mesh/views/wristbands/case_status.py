@@ -1,0 +1,58 @@
+"""Whether a case is open, and otherwise how it was resolved."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from mesh.entries.case_decision import CaseAction
+from mesh.views.wristbands.account import (
+    ConflictBranches,
+    SignedDecision,
+    WristbandAccount,
+    index_by_record_read,
+    walk_branch,
+)
+from mesh.views.wristbands.decisions import covering_decisions
+from mesh.views.wristbands.disputes import disputable_taps
+from mesh.views.wristbands.reimbursements import credits_for, net_debit
+
+
+class Resolution(StrEnum):
+    UNBLOCKED = "unblocked"
+    CREDITED = "credited"
+    WRITTEN_OFF = "written_off"
+    REIMBURSED = "reimbursed"
+    """A till has repaid all spending of the other branches, so no decision is needed."""
+
+
+_RESOLUTIONS: Final = {
+    CaseAction.UNBLOCK: Resolution.UNBLOCKED,
+    CaseAction.CREDIT: Resolution.CREDITED,
+    CaseAction.WRITE_OFF: Resolution.WRITTEN_OFF,
+}
+
+
+def find_resolution(
+    account: WristbandAccount, conflict: ConflictBranches
+) -> tuple[Resolution | None, SignedDecision | None]:
+    """Return the resolution, or None while the case is open, and the decision about it."""
+    own = next((signed for signed in account.decisions if signed.body.consumed == conflict.consumed), None)
+    if covering := covering_decisions(account, conflict):
+        decision = own if own is not None and own in covering else covering[0]
+        return _RESOLUTIONS[decision.body.action], decision
+    return (Resolution.REIMBURSED if _is_reimbursed(account, conflict) else None), own
+
+
+def _is_reimbursed(account: WristbandAccount, conflict: ConflictBranches) -> bool:
+    """Return True if a till has repaid one of two branches in full."""
+    decided = {signed.entry_id for signed in account.decisions}
+    children = index_by_record_read(account.history)
+    branches = (list(walk_branch(first, children)) for first in conflict.facts)
+    return len(conflict.facts) == 2 and any(
+        credit.amount_minor >= net_debit(disputable_taps(account, conflict.consumed, branch))
+        for branch in branches
+        for credit in credits_for(account, conflict.consumed)
+        if credit.entry_id not in decided and branch[0].written != conflict.consumed
+        if any(tap.tap_id == credit.tap_id for tap in branch)
+    )
