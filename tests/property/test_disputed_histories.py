@@ -2,6 +2,7 @@
 
 from collections import Counter, defaultdict
 from contextlib import closing
+from itertools import combinations_with_replacement, permutations, product
 
 import pytest
 
@@ -11,11 +12,13 @@ from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.report import ledger_report
 from mesh.commands import cases_text
 from mesh.commands.cases_json import cases_document, history_document
+from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.views.wristbands.cases import find_cases
-from tests.cases import VENUE
+from tests.cases import BARS, TILL, VENUE, Replica
+from tests.factory import LogWriter, Wristband
 from tests.property.disputed_histories import DisputedHistory
 from tests.property.test_case_decisions import upload
-from tests.property.test_reckoning import assert_matches_ledger, assert_matches_views, audit, build_views
+from tests.property.test_reckoning import assert_matches_ledger, assert_matches_views, audit, build_views, document
 
 
 def seeds(quick, full):
@@ -81,3 +84,31 @@ def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
     accounts = audit(arrived, history.rng, history.rules).accounts
     del accounts["card_liability"], accounts["suspense"]  # These are the other side of each amount.
     assert totals == accounts
+
+
+def branch_shapes(length_max):
+    """Return the sequences of valid (v), aborted (a) and missing (m) writes that end with a valid one."""
+    return ["".join(start) + "v" for length in range(length_max) for start in product("vam", repeat=length)]
+
+
+@pytest.mark.parametrize("length_max", [2, pytest.param(4, marks=pytest.mark.full)])
+def test_every_wristband_with_a_conflict_is_a_candidate(length_max):
+    """Try all pairs of branches with up to three stored taps, in every order. Each tap has a log of its own."""
+    config = document(VENUE, RULES_ACCOUNTS)
+    for shapes in combinations_with_replacement(branch_shapes(length_max), 2):
+        if len("".join(shapes).replace("m", "")) > 3:
+            continue
+        original, till, logs = Wristband(VENUE, 1), LogWriter(TILL), []
+        original.issue(till, 5000)
+        for bar, shape in zip(BARS, shapes, strict=False):
+            chip = original.clone()
+            for write in shape:
+                log = LogWriter(bar, number=len(logs))
+                sale = chip.sell(log, 100)
+                if write == "a":
+                    log.abort(sale.tap_id, sale.written)
+                logs += [] if write == "m" else [log]
+        for order in permutations(logs):
+            wristbands = Replica([config, till, *order]).views.cards
+            if wristbands.account(original.card).conflicts:
+                assert original.card in wristbands.conflict_candidates(), shapes
