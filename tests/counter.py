@@ -234,6 +234,10 @@ class Counter:
     def cancel(self) -> list[events.Screen]:
         return self.happens(events.Cancel())
 
+    def tick(self) -> list[events.Screen]:
+        self._counter.tick()
+        return self._all()
+
     def served(self) -> list[events.Screen]:
         return self.happens(events.Served())
 

@@ -148,8 +148,7 @@ class Reader(Counter):
 
     def wait(self, seconds=0):
         self.now_us += seconds * 1_000_000
-        self._counter.tick()
-        return self._all()
+        return self.tick()
 
     def perform(self, chip, operation, amount_minor=0, about=b""):
         """Serve a guest who waits for an online check. Return the amount of the tap, or 0 if it was declined."""

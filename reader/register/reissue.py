@@ -120,7 +120,8 @@ def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
             _(
                 "the money of wristband {number} came from wristband {origin}, which was replaced twice, at {tills}. "
                 "One of the new wristbands has money that is not there, so both are held, and another new one would be "
-                "held too: ask a manager. See 'tapmesh cases show {origin}'. Nothing was changed"
+                "held too: ask a manager. See 'tapmesh cases show {origin}'. Once the manager has unblocked the other "
+                "one, 'reissue {origin}' moves what is left here. Nothing was changed"
             ).format(number=wristband_number(card), origin=wristband_number(doubled[0].card), tills=tills)
         )
 

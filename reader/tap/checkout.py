@@ -29,8 +29,9 @@ from mesh.entries.aborted_credit import encode_aborted_credit
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import decode_record, key_id
-from reader.card import seal
+from mesh.entries.wristband_record import decode_record, key_id, record_hash
+from mesh.views.wristbands.standing import WristbandStanding
+from reader.card import record_of, seal
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
@@ -42,6 +43,7 @@ from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_c
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.state import order_notice
+from reader.tap.torn_credits import find_credit_of_replaced
 from reader.tap.venue_views import inspect_wristband
 from reader.wristbands.authorisation import AuthorisingDevice
 from reader.wristbands.offline_limits import OnlineCheckState
@@ -166,7 +168,12 @@ class Checkout:
     def context(self) -> TapContext:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
-        return TapContext(self._now_us(), venue.terms(), device, *lookups)
+        return TapContext(self._now_us(), venue.terms(), device, *lookups, self._standing_after)
+
+    def _standing_after(self, intent: Intent) -> WristbandStanding:
+        return self._venue.standing(
+            intent.card, record_hash(intent.written), record_of(intent.written).parent, b"", None
+        )
 
     def read(self, slots: tuple[bytes, bytes], uid: bytes, serial: bytes, began_us: int) -> events.WristbandRead:
         """Build the event for a wristband's slots; see :func:`reader.tap.venue_views.inspect_wristband`."""
@@ -177,7 +184,7 @@ class Checkout:
         return events.WristbandRead(presented, began_us)
 
     def tick(self) -> None:
-        """Poll the online check and the order timeout. Call this periodically while nothing is pending."""
+        """Poll the online check, the order timeout and torn credits. Call this periodically while nothing is pending."""
         phase = self.machine.phase
         if not isinstance(phase, Armed | Idle):
             return
@@ -186,6 +193,8 @@ class Checkout:
             self.pending.append(events.Show(order_notice(notice, phase.basket)))
         if has_timed_out(self.machine, self._now_us()):
             self.handle(events.OrderTimedOut())
+        elif (intent := find_credit_of_replaced(self.machine, self._standing_after)) is not None:
+            self.handle(events.WristbandReplaced(intent))
 
     def on_terminal_result(self, result: events.TerminalResult, request: int) -> None:
         """Handle the card terminal's result for a request, however late it arrives."""

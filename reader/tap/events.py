@@ -114,6 +114,13 @@ class OrderTimedOut:
 
 
 @dataclass(frozen=True, slots=True)
+class WristbandReplaced:
+    """The logs show that the wristband of a torn credit was replaced, so it will not return."""
+
+    intent: Intent
+
+
+@dataclass(frozen=True, slots=True)
 class CardCharged:
     """The card payment or refund succeeded, according to the terminal or to staff."""
 
@@ -140,7 +147,7 @@ class CardResultUnknown:
 StaffEvent: TypeAlias = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
 TerminalResult: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
 _Completion: TypeAlias = IntentDurable | SlotWritten | SlotRead | CommitDurable | AbortDurable | GreenShown
-Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | _Completion
+Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | WristbandReplaced | _Completion
 
 # --- Screens ---
 

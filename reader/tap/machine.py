@@ -71,7 +71,7 @@ from reader.wristbands.authorisation import (
     check_wristband,
 )
 from reader.wristbands.statement import statement_for_refusal
-from reader.wristbands.torn_tap import TornTapVerdict, resolve
+from reader.wristbands.torn_tap import TornTapVerdict
 
 __all__ = ["TapContext", "TapState", "UnexpectedTapEvent", "handle", "has_timed_out", "start"]
 
@@ -147,9 +147,15 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
         return handle_staff_event(state, event, context)
     if isinstance(event, Pay | events.TerminalResult):
         return payment_flow.handle_payment_event(state, event, context)
+    if isinstance(event, WristbandRead):
+        return _on_wristband_read(state, event, context)
+    if isinstance(event, events.WristbandReplaced):
+        return torn_credits.on_wristband_replaced(state, event.intent, context)
+    return _on_action_done(state, event, context)
+
+
+def _on_action_done(state: TapState, event: events.Event, context: TapContext) -> Transition:
     match state.phase, event:
-        case _, WristbandRead():
-            return _on_wristband_read(state, event, context)
         case phases.IntentPending(draft=draft, is_torn=is_torn, began_us=began), events.IntentDurable(opened=opened):
             intent = opened.intent
             write = WriteSlot(draft.slot, intent.written, erases=is_torn)
@@ -195,19 +201,21 @@ def _on_wristband_read(state: TapState, read: WristbandRead, context: TapContext
             after, effects = _on_wristband_read(idle, read, context)
             return after, (*timeout_effects, *effects)
         case Armed(basket=basket):
-            return _resolve_earlier_tap(state, basket, read) or _charge(state, basket, read, context)
+            return _resolve_earlier_tap(state, basket, read, context) or _charge(state, basket, read, context)
         case _:
-            return _resolve_earlier_tap(state, None, read) or _show_balance(state, read, context)
+            return _resolve_earlier_tap(state, None, read, context) or _show_balance(state, read, context)
 
 
-def _resolve_earlier_tap(state: TapState, armed: Basket | None, read: WristbandRead) -> Transition | None:
+def _resolve_earlier_tap(
+    state: TapState, armed: Basket | None, read: WristbandRead, context: TapContext
+) -> Transition | None:
     """Resolve an open intent of this wristband (rules 3, 5, 6). Return None if there is none that it can resolve."""
     for opened in state.open_intents:
         intent = opened.intent
         if intent.card != read.presented.card or torn_credits.has_moved_on(opened, read.presented):
             continue
         still_armed = None if armed and armed.is_same_order(intent) else armed
-        match opened.committed, resolve(intent, read.presented.view):
+        match opened.committed, torn_credits.resolve_with_logs(intent, read.presented, context):
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON) if intent.is_partial_payment:
                 resolved = payment_flow.resolve_torn_partial_tap(state, intent, armed, read)
                 return resolved or commit(state, intent, read.began_us, still_armed)
@@ -337,7 +345,7 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
     presented = read.presented
     if presented.card != intent.card:
         return notify(state, TapNotice.ANOTHER_WRISTBAND, intent)
-    match resolve(intent, presented.view):
+    match torn_credits.resolve_with_logs(intent, presented, context):
         case TornTapVerdict.WRITTEN:
             return _commit(state, intent, read.began_us, None, context)
         case TornTapVerdict.MOVED_ON if not _needs_confirmation(intent):

@@ -9,6 +9,7 @@ from typing import TypeAlias
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation
 from mesh.views.register.vouchers import Redemption
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
@@ -68,6 +69,8 @@ class TapContext:
     account_of: Callable[[PresentedWristband], MiniStatement] = empty_statement
     storage_obstacle: Callable[[], str | None] = lambda: None
     voucher_uses: Callable[[bytes], Sequence[Redemption]] = lambda number: ()
+    standing_after: Callable[[Intent], WristbandStanding | None] = lambda intent: None
+    """Looks up the evidence about the record that a torn tap may have written."""
 
     @property
     def cash_increment(self) -> int:

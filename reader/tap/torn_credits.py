@@ -1,6 +1,7 @@
 """A credit that may be on a wristband counts as paid until that is disproved.
 
 * A torn top-up, void or refund stays open until its wristband returns. Its sale cannot be refunded again meanwhile.
+  It is not aborted if the logs show that its record was read. If the wristband is replaced, it goes to the old account.
 * A torn reissue could be repeated at any till, so `cancel` commits it, and no other order starts before. The balance
   then belongs to the new wristband. Reissuing that one blocks it, and moves what was not spent from it.
 * The torn rest of a started refund is committed likewise, because its order would block the register.
@@ -9,18 +10,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
+from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record
 from mesh.messages import _
+from mesh.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import Basket, Intent, OpenIntent
 from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, PreviousOrder, Show, TapNotice
-from reader.tap.phases import Committing, Idle, Unfinished
+from reader.tap.phases import Committing, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import TapContext, TapState, Transition, idle_phase, notify, order_notice
 from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.torn_tap import TornTapVerdict, resolve
 
 
 def is_committed_on_cancel(intent: Intent) -> bool:
@@ -37,8 +43,7 @@ def has_moved_on(opened: OpenIntent, presented: PresentedWristband) -> bool:
 def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Stop waiting for the wristband. Aborting the credit could leave unpaid money on it."""
     if is_committed_on_cancel(intent):
-        committing = Committing(intent, context.now_us, None, is_unconfirmed=True)
-        return replace(state, phase=committing), (events.CommitEntry(intent),)
+        return _commit_unconfirmed(state, intent, context)
     release: tuple[events.Effect, ...] = ()
     if intent.is_paid_by_card:  # The intent has the payment too, so the order need not block the register.
         state, release = replace(state, partial=None), (events.SaveOrder(None),)
@@ -46,11 +51,45 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
 
 
+def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:
+    """Resolve a torn tap. A wristband that lacks a credit proves nothing if another copy is known to have it."""
+    verdict = resolve(intent, presented.view)
+    if intent.operation in CREDITS and verdict in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
+        standing = context.standing_after(intent)
+        if standing is not None and standing.consumed_by is not None:
+            return TornTapVerdict.MOVED_ON
+    return verdict
+
+
+def find_credit_of_replaced(state: TapState, standing_after: Callable[[Intent], WristbandStanding]) -> Intent | None:
+    """Return a torn credit whose wristband has been replaced, if no order is under way."""
+    if not isinstance(state.phase, Idle) or state.phase.unpaid is not None or state.partial is not None:
+        return None
+    torn = (intent for intent in state.torn_intents if intent.operation in CREDITS and intent.amount_minor)
+    return next((intent for intent in torn if standing_after(intent).replaced_by is not None), None)
+
+
+def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) -> Transition:
+    """Credit the old account, from which a further reissue moves the money. Only staff know whether cash was taken."""
+    if intent.operation in TOP_UPS and not intent.is_paid_by_card:
+        asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))
+        return notify(asking, TapNotice.ASK_SERVED, intent, _remedy(intent))
+    return _commit_unconfirmed(state, intent, context)
+
+
+def _commit_unconfirmed(state: TapState, intent: Intent, context: TapContext) -> Transition:
+    committing = Committing(intent, context.now_us, None, is_unconfirmed=True)
+    return replace(state, phase=committing), (events.CommitEntry(intent),)
+
+
+def _remedy(intent: Intent) -> str:
+    text = _("If that wristband is gone or replaced, 'reissue {number}' at a till moves the money.")
+    return text.format(number=wristband_number(intent.card))
+
+
 def await_confirmation(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Announce a committed credit whose record was not read back. Its intent stays open for the wristband."""
-    remedy = _("If that wristband is gone, type 'reissue {number}' and present another one.")
-    idle = replace(state, phase=idle_phase(state, context))
-    return notify(idle, TapNotice.COUNTS_AS_PAID, intent, remedy.format(number=wristband_number(intent.card)))
+    return notify(replace(state, phase=idle_phase(state, context)), TapNotice.COUNTS_AS_PAID, intent, _remedy(intent))
 
 
 def refuse_second_payment(state: TapState, basket: Basket, previous: PreviousOrder) -> Transition | None:

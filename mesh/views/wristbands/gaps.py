@@ -93,13 +93,14 @@ def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
 
 
 def balance_fall(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
-    """Return the net amount by which the balance fell in the gap that ends at `shown`; negative if it rose.
+    """Return the net amount by which the balance fell in the gap that ends at `shown`; negative if it rose."""
+    return record_before(shown, known).balance - shown.balance
 
-    The gap starts at the record's parent or, if that is unknown, at the richest of the nearest earlier records.
-    """
+
+def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownRecord:
+    """Return a record's parent or, if that is unknown, the richest of the nearest earlier records."""
     earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
-    before = max(earlier, key=lambda record: (is_parent(shown.parent, record.hash), record.seq, record.balance))
-    return before.balance - shown.balance
+    return max(earlier, key=lambda record: (is_parent(shown.parent, record.hash), record.seq, record.balance))
 
 
 def _is_linear(known: Collection[KnownRecord]) -> bool:

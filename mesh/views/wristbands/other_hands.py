@@ -27,7 +27,6 @@ from mesh.views.wristbands.cases import (
     select_case,
     select_wristband,
 )
-from mesh.views.wristbands.decisions import other_branches
 from mesh.views.wristbands.disputes import find_neighbour
 from mesh.views.wristbands.number import wristband_number
 
@@ -39,7 +38,7 @@ class Selection:
     case: DoubleSpendCase
     kept: Branch | None
     disputed: frozenset[bytes] | None = None
-    """The taps that the manager named, by the record that they wrote. None for all other branches."""
+    """The disputed taps, by the record that they wrote. None for all other branches."""
 
 
 def list_taps(source: CaseSource, card: bytes) -> list[BranchTap]:
@@ -79,11 +78,22 @@ def select_dispute(
     else:
         start = _select_tap(first, taps)
     account = _with_link(source.account(card), start)
-    disputed = _span(account, start, None if last is None else _select_tap(last, taps))
-    case, kept = _find_case(match_cases(name, cases) if cases else [], start, keep) or _open_case(
+    named = _span(account, start, None if last is None else _select_tap(last, taps))
+    case = _find_case(match_cases(name, cases) if cases else [], start, keep) or _open_case(
         source, card, account, start
     )
-    return Selection(replace(case, account=account), kept, disputed)
+    case = replace(case, account=account)
+    rest = [branch for branch in case.branches if start.written not in branch.records]
+    if keep is not None:
+        kept = select_branch(keep, case)
+        if kept not in rest:
+            raise NoSuchCase(f"tap {branch_name(start.written)} is on the guest's branch {kept.name}. Leave out --keep")
+        return Selection(case, kept, named.union(*(branch.records for branch in rest if branch != kept)))
+    # Branches that were disputed before stay so, because none of them need be the guest's.
+    earlier = account.disputed.intersection(record for branch in rest for record in branch.records)
+    undisputed = [branch for branch in rest if branch.first_record not in earlier]
+    kept = undisputed[0] if len(undisputed) == 1 else _untapped_branch(source, account, case.conflict.facts[0])
+    return Selection(case, kept, named | earlier.difference(kept.records))
 
 
 def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
@@ -124,42 +134,37 @@ def _span(account: WristbandAccount, start: Transaction, end: Transaction | None
     return frozenset(records - {tap.written for tap in walk_branch(end, children)} | {end.written})
 
 
-def _find_case(
-    cases: Iterable[DoubleSpendCase], start: Transaction, keep: str | None
-) -> tuple[DoubleSpendCase, Branch] | None:
-    """Find the innermost case with the tap on a branch other than the guest's."""
-    candidates = []
-    for case in cases:
-        rest = [branch for branch in case.branches if start.written not in branch.records]
-        if len(rest) == len(case.branches):
-            continue
-        is_fork = start.consumed == case.conflict.consumed
-        if keep is not None:
-            kept = select_branch(keep, case)
-        elif len(rest) == 1 and (is_fork or rest[0].is_reissue):
-            kept = rest[0]
-        elif is_fork:
-            raise NoSuchCase(f"case {case.id} has several other branches. Name the guest's with --keep")
-        else:
-            continue
-        if kept not in rest:
-            raise NoSuchCase(f"tap {branch_name(start.written)} is on the guest's branch {kept.name}. Leave out --keep")
-        candidates.append((case, kept))
+def _find_case(cases: Iterable[DoubleSpendCase], start: Transaction, keep: str | None) -> DoubleSpendCase | None:
+    """Find the innermost case that has the tap, and that forks there, is a lost wristband's, or is named by `keep`."""
+    candidates = [
+        case
+        for case in cases
+        if any(start.written in branch.records for branch in case.branches)
+        and (keep is not None or start.consumed == case.conflict.consumed or _is_of_lost_wristband(case))
+    ]
     if keep is not None and not candidates:
         raise NoSuchCase(f"tap {branch_name(start.written)} is on no branch of that case. Leave out --keep")
-    return min(candidates, key=lambda pair: len(other_branches(pair[0].account, pair[0].conflict, b"")), default=None)
+    return min(candidates, key=lambda case: sum(len(branch.records) for branch in case.branches), default=None)
 
 
-def _open_case(
-    source: CaseSource, card: bytes, account: WristbandAccount, start: Transaction
-) -> tuple[DoubleSpendCase, Branch]:
-    """Fork the history before a tap. The guest's branch has no tap of its own."""
+def _is_of_lost_wristband(case: DoubleSpendCase) -> bool:
+    return bool(case.conflict.consumed) and any(branch.is_reissue for branch in case.branches)
+
+
+def _open_case(source: CaseSource, card: bytes, account: WristbandAccount, start: Transaction) -> DoubleSpendCase:
+    """Fork the history before a tap."""
     if any(tap.consumed == start.consumed and tap != start for tap in account.history):
         raise NoSuchCase(
             f"tap {branch_name(start.written)} is invalid, or starts a branch of another case. See 'tapmesh cases show "
             f"{wristband_number(card)}'"
         )
-    stand_in = (find_neighbour(account, start.consumed) or start).as_stand_in(start.consumed, start.consumed)
-    fork = describe_fork([stand_in, start], index_by_record_read(account.history), Basis.CLAIM)
-    case = build_case(source, card, account, fork)
-    return case, next(branch for branch in case.branches if branch.first_record == start.consumed)
+    (untapped,) = _untapped_branch(source, account, start).taps
+    fork = describe_fork([untapped.transaction, start], index_by_record_read(account.history), Basis.CLAIM)
+    return build_case(source, card, account, fork)
+
+
+def _untapped_branch(source: CaseSource, account: WristbandAccount, rival: Transaction) -> Branch:
+    """Return the branch of a guest who made no tap after the record that `rival` consumed."""
+    record = rival.consumed
+    stand_in = (find_neighbour(account, record) or rival).as_stand_in(record, record)
+    return Branch((read_tap(source, stand_in),), (record,))

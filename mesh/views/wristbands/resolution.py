@@ -138,8 +138,7 @@ def _own_taps(
 ) -> frozenset[bytes]:
     """Return the guest's taps on the other branches. By default, these are a lost wristband's top-ups."""
     if named is not None:
-        branch = next((branch for branch in case.branches if named.intersection(branch.records)), None)
-        return frozenset(() if branch is None else branch.records) - named
+        return frozenset(tap.written for tap in others) - named
     disputable = disputable_taps(case.account, case.conflict.consumed, others) if kept.is_reissue else others
     return frozenset(tap.written for tap in set(others) - set(disputable))
 

@@ -6,27 +6,30 @@ entry:
 
 * The amount is debited provisionally, until the entry arrives.
 * Nothing is debited if the writer aborted the tap, because the guest was not served.
-* Nothing is debited if a till or a manager has attributed the write to someone else.
+* Nothing is debited if a till or a manager has attributed the write, or the one before it, to someone else.
 * A top-up that a manager has credited is not credited again.
 * A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
 * If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
   debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
   the newest record, so that money already spent is not moved.
+
+A reissue also takes in the replacements that stay blocked after a double reissue.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
+from mesh.entries.case_decision import CaseAction
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.evidence import is_tap
-from mesh.views.wristbands.gaps import Gap, balance_fall, gap_ending_at, known_record
+from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_fall, gap_ending_at, known_record, record_before
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
@@ -108,6 +111,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
             signers[data] = None if data in logged else signers.get(data) or witness.log_key
     known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
     account = cards.account(card)
+    disputed = _with_successors(account.disputed, [known[data] for data in signers.keys() - logged], known.values())
     provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
     for data in sorted(signers.keys() - trusted):
         gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
@@ -115,7 +119,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
         if is_aborted and gap.writes == 1:
             continue
         fall = balance_fall(known[data], known.values())
-        if known[data].hash in account.disputed:
+        if known[data].hash in disputed:
             forgiven += max(0, fall)
         elif is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
             missing.append(MissingWrite(data, gap))
@@ -129,7 +133,38 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
         restored = forgiven + sum(credit.amount_minor for credit in account.borne)
         unspent = balance - max(0, _net_of_credited(withheld, account))
         movable = min(unspent, known[_newest(known)].balance + restored - moved)
+    movable += _rejected_replacements_minor(cards, card)
     return AccountStatement(balance, provisional_minor, tuple(missing), newest, max(0, movable) if newest else 0)
+
+
+def _with_successors(
+    disputed: frozenset[bytes], unlogged: Iterable[KnownRecord], known: Collection[KnownRecord]
+) -> frozenset[bytes]:
+    for record in sorted(unlogged, key=lambda record: record.seq) if disputed else ():
+        if record_before(record, known).hash in disputed:
+            disputed |= {record.hash}
+    return disputed
+
+
+def _rejected_replacements_minor(cards: WristbandsView, card: bytes) -> int:
+    """Sum the accounts that stay blocked because a manager unblocked another reissue of this one.
+
+    Their money cannot be spent any more, so it is released to a further reissue of the original account.
+    """
+    account = cards.account(card)
+    unblocks = (signed.body for signed in account.decisions if signed.body.action is CaseAction.UNBLOCK)
+    rejected = {record for decision in unblocks for record in decision.disputed}
+    pending, blocked = _replacements(cards, card, rejected.__contains__) if rejected else [], set[bytes]()
+    while pending:
+        if (replacement := pending.pop()) not in {card, *blocked}:
+            blocked.add(replacement)
+            pending += _replacements(cards, replacement, lambda record: True)
+    return sum(cards.account(replacement).balance_minor for replacement in blocked)
+
+
+def _replacements(cards: WristbandsView, card: bytes, is_wanted: Callable[[bytes], bool]) -> list[bytes]:
+    reissues = [reissue for reissue in outgoing_reissues(cards.account(card)) if is_wanted(reissue.written)]
+    return [decode_record(written).card for txn, written in cards.taps(card) if txn in reissues]
 
 
 def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:

@@ -85,3 +85,38 @@ def test_reissue_that_an_older_version_left_open_is_not_repeated(world, bar):
         reissue(world, bar, lost, 2000)
         assert notices(bar.screens[-1:]) == [TapNotice.HOLD_AGAIN]
     assert notices(bar.cancel()) == [TapNotice.COUNTS_AS_PAID] and balance(bar, first) == 2000
+
+
+@scenario
+def test_torn_void_and_top_up_reach_the_account_of_a_replaced_wristband(world, bar):
+    till = world.counter("till")
+    for operation, notice, owed_minor in (
+        (Operation.VOID, TapNotice.COUNTS_AS_PAID, 500),
+        (Operation.TOP_UP, TapNotice.ASK_SERVED, 700),
+    ):
+        chip = world.chip(2000)
+        bar.sale(500)
+        bar.hold(chip)
+        known = chip.clone()
+        bar.void_last() if operation is Operation.VOID else bar.ring(operation, 700)
+        bar.hold(chip, away_after_write=True)
+        bar.cancel()
+        assert not bar.tick()
+        reissue(world, till, known, 1500)
+        till.hold(world.chip(0))
+        assert notices(bar.tick()) == [notice]
+        bar.served()
+        assert balance(bar, chip) == owed_minor and not bar.stored and not bar.tick()
+
+
+def test_older_copy_does_not_disprove_a_top_up_that_was_spent(world, bar):
+    other, chip = world.counter("bar B"), world.chip(100)
+    older = chip.clone()
+    bar.ring(Operation.TOP_UP, 5000)
+    bar.hold(chip, away_after_write=True)
+    bar.cancel()
+    other.sale(3000)
+    assert greens(other.hold(chip))
+    assert notices(bar.hold(older)) == [TapNotice.ASK_SERVED]
+    bar.served()
+    assert balance(bar, chip) == 2100 and not bar.aborts

@@ -21,6 +21,7 @@ from mesh.views.wristbands.cases import NoProof, NoSuchCase, find_cases, prove_c
 from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import select_dispute
+from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.resolution import CannotResolve, draft_decision
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement
 from tests.cases import BARS, TILL, VENUE, ClonedWristband, Replica, uploads
@@ -240,6 +241,39 @@ def test_guests_top_up_is_not_set_off_against_a_finders_purchases(scene, decider
     assert scene.balance() == owed_minor and all(case.resolution for case in scene.cases())
     scene.revoke(scene.till_b)
     assert scene.balance() == owed_minor
+
+
+@pytest.mark.parametrize("copies", [2, 3])
+def test_every_branch_can_be_someone_elses(scene, copies):
+    firsts = [scene.guest.clone().sell(bar, 1000) for bar in (scene.bar_a, scene.bar_b, scene.bar_c)[:copies]]
+    for disputed, first in enumerate(firsts, 1):
+        scene.resolve(first=first)
+        assert scene.balance() == 10000 - 1000 * (copies - disputed)
+    assert [case.resolution for case in scene.cases()] == ["credited"]
+    scene.resolve(keep="Bar A")
+    assert scene.balance() == 9000
+
+
+def test_reissue_withholds_nothing_for_a_sighted_record_of_a_disputed_copy(scene):
+    copy = scene.guest.clone()
+    first = copy.sell(scene.bar_b, 5000)
+    copy.sell(scene.lost, 5000)
+    scene.resolve(first=first)
+    assert scene.movable((copy.sealed, BARS[1])) == scene.movable((copy.sealed, None)) == 10000
+
+
+def test_blocked_duplicate_of_a_reissue_releases_what_was_not_spent(scene):
+    kept, duplicate = Wristband(VENUE, 3), Wristband(VENUE, 4)
+    kept.reissue(scene.till, scene.guest, 10000)
+    duplicate.reissue(scene.till_b, scene.guest, 10000)
+    duplicate.top_up(scene.till_b, 2000)
+    duplicate.sell(scene.till_b, 500)
+    assert scene.movable() == 0
+    scene.resolve(UNBLOCK, keep="Till")
+    assert scene.movable() == 1500
+    after = record_after_reissue(scene.guest.sealed[:RECORD_BYTES])
+    kept.tap(scene.till, Operation.REISSUE, 1500, about=after)
+    assert scene.movable() == 0 and scene.replica().accepts(kept) and not scene.replica().accepts(duplicate)
 
 
 def test_borrowed_wristband_is_credited_only_between_two_taps(scene):
