@@ -184,7 +184,7 @@ class Checkout:
         return events.WristbandRead(presented, began_us)
 
     def tick(self) -> None:
-        """Poll the online check, the order timeout and torn credits. Call this periodically while nothing is pending."""
+        """Poll the online check, the order timeout and torn credits. Call this regularly while nothing is pending."""
         phase = self.machine.phase
         if not isinstance(phase, Armed | Idle):
             return

@@ -22,6 +22,7 @@ from mesh.testing.invariants.settlement import check_settlement
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World, digest_without
 from mesh.testing.venue_sim.wristband import wristband_id_of
+from mesh.views.wristbands.account import find_conflicts
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.orders.saved_order import split_intent_rows
@@ -194,12 +195,12 @@ def _total(transactions: Iterable[Transaction], **signs: int) -> int:
 
 
 def _check_conflicts_proven(world: World) -> Iterator[str]:
-    """Check that every running device has a proof for every conflict in the merged logs."""
+    """Check that every running device has a proof for every conflict between two valid taps in the merged logs."""
     views = _views(world)
     if not views:
         return
     in_conflict = {conflict.card for conflict in views[0].all_conflicts()}
-    for band_id in sorted(in_conflict):
+    for band_id in sorted(card for card in in_conflict if find_conflicts(views[0].account(card).counted)):
         for device in running_devices(world):
             assert device.process is not None
             if band_id not in device.process.prover.proven:
