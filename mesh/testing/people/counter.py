@@ -190,11 +190,13 @@ class Counters:
         for tap_id, (place, person, _) in list(self._open_credits.items()):
             if place is station and tap_id not in still_open:
                 del self._open_credits[tap_id]
+                is_blind = self.venue.knowledge.is_blind(station.name, person.guest)
                 moment, tap = self.venue.knowledge.add(station.name, person.guest), self.taps[tap_id]
                 if tap_id in recorded:
                     tap.moment = moment
-                else:
-                    person.guest.taps.remove(self.taps.pop(tap_id))
+                elif not tap.is_void:  # Otherwise a manager has credited it instead.
+                    tap.flow, tap.states, tap.moment = Flow.MOVED, (), moment
+                    tap.is_blind |= is_blind
 
     def _clear(self, station: Station) -> None:
         if station.checkout.machine.phase != Idle():

@@ -86,8 +86,8 @@ class Evening:
 
     def _order(self, station: Station, person: Person, step: Step, order: NewOrder | VoidLastSale) -> None:
         if person.chips:
-            # A guest uses the newest wristband, and a thief any.
-            chip = person.chips[-1] if person.is_owner else _pick(person.chips, step.choice)
+            # A guest uses the newest wristband, and a thief mostly does.
+            chip = person.chips[-1] if person.is_owner or step.choice % 3 else _pick(person.chips, step.choice // 3)
             self._counters.order(station, person, chip, order, step.mishap)
 
     # -- Guests ----------------------------------------------------------------------------------------------------
@@ -183,7 +183,8 @@ class Evening:
         self.story.append(f"{station.name} is cut off, in zone {station.zone}")
 
     def reconnect(self, step: Step) -> None:
-        if (station := self._reader(step)).zone:
+        if cut_off := [station for station in self._venue.stations if station.zone]:
+            station = _pick(cut_off, step.device)
             station.zone = 0
             self.story.append(f"{station.name} is connected")
 

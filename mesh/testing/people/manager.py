@@ -28,6 +28,7 @@ from mesh.testing.people.truth import Guest, Wristband, euros
 from mesh.testing.people.venue import PER_TAP_CAP, Layout
 from mesh.views.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.views.night.cases import HeldCases
+from mesh.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.views.wristbands.cases import Branch, branch_name, cases_of, find_cases
 from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.views.wristbands.number import wristband_number
@@ -104,13 +105,21 @@ class Manager:
     def _dispute(self, guest: Guest, band: Wristband, first: Transaction, action: CaseAction) -> None:
         """Keep the guest's branch if the tap starts another one. Otherwise name the tap with `--from`."""
         card = self._counters.cards[band]
+        last = self._last_disowned_tap(card, first)
         for case in cases_of(self._cases(), card):
             own = [branch for branch in case.branches if self._is_guests(branch)]
-            if case.conflict.consumed == first.consumed and own:
+            if case.conflict.consumed == first.consumed and own and last is None:
                 kept = min(own, key=lambda branch: branch.is_reissue)
                 self._resolve(guest, band, case.id, action, keep=kept.name)
                 return
-        self._resolve(guest, band, wristband_number(card), CaseAction.CREDIT, first=branch_name(first.written))
+        self._resolve(
+            guest, band, wristband_number(card), CaseAction.CREDIT, first=branch_name(first.written), last=last
+        )
+
+    def _last_disowned_tap(self, card: bytes, first: Transaction) -> str | None:
+        """Name the tap for `--to`. The guest's taps can follow a thief's that wrote the same record as a torn one."""
+        branch = walk_branch(first, index_by_record_read(self._cases().account(card).history))
+        return next((branch_name(tap.consumed) for tap in branch if self._counters.is_by_owner(tap.tap_id)), None)
 
     def _is_guests(self, branch: Branch) -> bool:
         return any(self._counters.is_by_owner(tap.transaction.tap_id) for tap in branch.taps if tap.entry is not None)
@@ -123,13 +132,16 @@ class Manager:
         action: CaseAction,
         keep: str | None = None,
         first: str | None = None,
+        last: str | None = None,
     ) -> None:
         source, config = self._cases(), self._venue.office.views.venue.document()
         assert config is not None
         told = f"cases resolve {band.name} {action.name.lower()}"
-        told += "".join(f" --{option} {value}" for option, value in (("keep", keep), ("from", first)) if value)
+        told += "".join(
+            f" --{option} {value}" for option, value in (("keep", keep), ("from", first), ("to", last)) if value
+        )
         try:
-            selection = select_dispute(source, name, keep, first)
+            selection = select_dispute(source, name, keep, first, last)
             draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
         except LocalError as error:
             self._story.append(f"  Office refuses '{told}': {error}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import tempfile
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,39 +27,44 @@ THEMES: Final = {
         "thief_buys",
         "spree",
         "copy thief_buys buy ask_for_help",
-        "copy partition buy thief_buys reconnect ask_for_help",
+        "copy partition@A buy@A thief_buys@B reconnect ask_for_help",
         "copy buy! buy thief_buys",
         "copy thief_buys! thief_buys buy",
         "copy pay_out! pay_out_everywhere",
+        "copy top_up@A! thief_buys@A buy",
     ),
     "cheats": (
-        "partition copy_between_purchases spree spree pay_out",
-        "pay_out? partition pay_out_everywhere",
-        "copy partition spree pay_out",
-        "copy pay_out/ thief_pays_out",
-        "copy pay_out/ lose_wristband ask_for_help pay_out",
-        "partition lose_wristband ask_for_help pay_out ask_for_help pay_out",
+        "partition@A copy_between_purchases@B spree@A pay_out@B",
+        "pay_out@B? partition@A pay_out_everywhere",
+        "copy partition@A spree@A pay_out@B",
+        "copy pay_out@A/ thief_pays_out@B",
+        "pay_out@A/ lose_wristband ask_for_help@B pay_out@B",
+        "copy partition@A pay_out@B lose_wristband ask_for_help@A spree@A",
     ),
     "finders": (
         "lose_wristband ask_for_help",
         "lose_wristband thief_buys ask_for_help",
         "lose_wristband ask_for_help! ask_for_help buy",
         "lose_wristband ask_for_help! lose_wristband ask_for_help spree",
-        "partition top_up lose_wristband ask_for_help thief_buys",
-        "partition lose_wristband ask_for_help ask_for_help buy",
+        "partition@A top_up@A lose_wristband ask_for_help@B thief_buys@A",
+        "partition@A lose_wristband ask_for_help@A buy@A ask_for_help@B",
         "thief_pays_out",
     ),
     "partitions": ("partition", "partition", "reconnect", "reconnect", "courier", "toggle_uplink"),
     "devices": (
         "lose_device revoke",
-        "partition top_up lose_device",
-        "top_up restart top_up steal_device",
+        "partition@A top_up@A lose_device@A",
+        "top_up@A restart@A top_up@A steal_device@A",
         "steal_device forge buy revoke",
+        "copy partition@A buy@A thief_buys@B reconnect ask_for_help@B lose_device@A revoke spree",
         "forge",
         "revoke",
     ),
 }
-"""Episodes of `Evening` actions. Each seed leaves out some themes, and draws every step's device, amount and mishap."""
+"""Episodes of `Evening` actions. Each seed leaves out some themes, and draws every step's amount and mishap.
+
+Within an episode, `@A` and `@B` are two different devices. Other steps draw their device.
+"""
 MARKS: Final = {"!": Mishap(Tear.AFTER, cancels=True), "?": Mishap(cancels=True), "/": Mishap(disconnects=True)}
 """Suffixes that fix a step's mishap."""
 
@@ -93,20 +99,22 @@ def draw_history(seed: int) -> History:
     mishaps, guests = rng.choice((0.0, 0.1, 0.4)), rng.choice((1, 1, 2))
     steps = [Step("top_up", guest, rng.randrange(tills), amount=rng.choice(AMOUNTS[2:])) for guest in range(guests)]
     for episode in rng.choices(episodes, k=rng.randint(*EPISODES)):
-        guest = rng.randrange(guests)
-        steps += [_draw_step(rng, action, guest, mishaps) for action in episode.split() if rng.random() < 0.9]
+        steps += _draw_steps(rng, episode, rng.randrange(guests), mishaps)
     if rng.random() < 0.4:  # The thief's last chance, before the partitions heal.
         steps += [*(Step("spree", device=device) for device in range(tills + bars)), Step("pay_out_everywhere")]
     return History(seed, layout, tuple(steps), rng.choice((Remedy.TILL, Remedy.CREDIT, Remedy.UNBLOCK, None)))
 
 
-def _draw_step(rng: random.Random, action: str, guest: int, mishaps: float) -> Step:
-    mishap = NO_MISHAP
-    if rng.random() < mishaps:
-        mishap = Mishap(rng.choice((*Tear, None)), rng.random() < 0.6, rng.random() < 0.3, rng.random() < 0.3)
-    if action[-1] in MARKS:
-        action, mishap = action[:-1], MARKS[action[-1]]
-    return Step(action, guest, rng.randrange(12), rng.randrange(12), rng.choice(AMOUNTS), mishap)
+def _draw_steps(rng: random.Random, episode: str, guest: int, mishaps: float) -> Iterator[Step]:
+    devices = dict(zip("AB", rng.sample(range(2), 2), strict=True))
+    for word in episode.split():
+        mishap = NO_MISHAP
+        if rng.random() < mishaps:
+            mishap = Mishap(rng.choice((*Tear, None)), rng.random() < 0.6, rng.random() < 0.3, rng.random() < 0.3)
+        action, _, place = word.rstrip("".join(MARKS)).partition("@")
+        device, choice, amount = devices.get(place, rng.randrange(12)), rng.randrange(12), rng.choice(AMOUNTS)
+        if rng.random() < 0.9:
+            yield Step(action, guest, device, choice, amount, MARKS.get(word[-1], mishap))
 
 
 def run_history(history: History) -> Outcome:

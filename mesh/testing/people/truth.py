@@ -41,7 +41,7 @@ class Flow(Enum):
     """Goods went back to the bar."""
     TOOK_HOME = auto()
     MOVED = auto()
-    """Nothing: a till wrote money onto a wristband."""
+    """Nothing: a till wrote money onto a wristband, or may have done so before it handed the cash back."""
     FORGED = auto()
     """Nothing: a stolen device signed a tap that never happened."""
 
