@@ -232,6 +232,7 @@ class Evening:
             if tap.device == station.name:
                 is_known = self._venue.knowledge.knows(self._venue.office.name, tap.moment)
                 tap.is_void = not is_known or (tap.moment or 0) > cutoff
+                tap.is_doubted = tap.flow is Flow.SERVED and station in self._missing
 
     # -- The end of the evening ------------------------------------------------------------------------------------
 

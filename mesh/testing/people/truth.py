@@ -82,6 +82,8 @@ class Tap:
     """When the device recorded the tap. None for a torn top-up whose wristband has not come back."""
     is_void: bool = False
     """True if the device's record never reached the office, or is after the cutoff of its revocation."""
+    is_doubted: bool = False
+    """True for a sale at a device that was later revoked. Others must not decline a wristband on its word alone."""
 
 
 @dataclass(slots=True, eq=False)
@@ -162,7 +164,11 @@ def check_loss(guest: Guest, exposure: int, cap: int) -> Iterator[Violation]:
     if guest.is_exposed and guest.loss > exposure + reimbursable:
         limit = f"the exposure is {euros(exposure)}, plus {euros(reimbursable)} of reimbursements"
         yield Violation(Assertion.LOSS_BOUNDED, f"{loss}; {limit}")
-    blind = guest.total(Flow.SERVED, Flow.TOOK_HOME, Flow.MOVED, where=lambda tap: tap.is_blind and not tap.is_void)
+
+    def is_unshared(tap: Tap) -> bool:
+        return not tap.is_void and (tap.is_blind or (tap.is_doubted and tap.wristband.is_copied))
+
+    blind = guest.total(Flow.SERVED, Flow.TOOK_HOME, Flow.MOVED, where=is_unshared)
     if guest.loss > blind + reimbursable:
         limit = f"devices that lacked entries paid {euros(blind)}, and {euros(reimbursable)} could be reimbursed"
         yield Violation(Assertion.PAID_ONCE, f"{loss}; {limit}")
