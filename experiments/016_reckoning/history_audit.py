@@ -168,6 +168,14 @@ class History:
         named = {step for step in self.steps if step.written in records}
         children = (child for step in named for child in self.children(step.written))
         later = self.with_descendants(child for child in children if child.written not in decision.seen)
+        for first in self.children(decision.consumed):
+            branch = self.with_descendants([first])
+            if (
+                first.written not in decision.seen
+                and branch & named
+                and all(s.written != decision.kept for s in branch)
+            ):
+                later |= {step for step in branch if step.written not in decision.seen}
         return self.with_voids(named | (later - self.top_ups(later)))
 
 

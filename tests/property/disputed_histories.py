@@ -51,7 +51,7 @@ class RenewedWristband(Wristband):
 class DisputedHistory(ClonedWristband):
     """Adds a second wristband, which starts without a double spend, a revoked device and one whose log may be lost."""
 
-    def __init__(self, seed):
+    def __init__(self, seed, *, is_empty=False):
         self.rng = rng = random.Random(seed)
         self.rules = rng.choice([RULES_DECISIONS, RULES_ACCOUNTS, RULES_ACCOUNTS])
         super().__init__(rng.choice([700, 3500, 15000]), self.rules)
@@ -64,8 +64,7 @@ class DisputedHistory(ClonedWristband):
         self.chips[0].issue(rng.choice([self.till] * 5 + [self.untrusted, self.missing]), 5000)
         if rng.random() < 0.3:
             self.chips += [self.band, self.copy]
-        self.steps = rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(6, 24))
-        for step in self.steps:
+        for step in rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=0 if is_empty else rng.randint(6, 24)):
             getattr(self, step)(rng.choice(self.chips))
         if rng.random() < 0.3:
             self.logs.append(self.missing)

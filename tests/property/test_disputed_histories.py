@@ -12,6 +12,8 @@ from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.report import ledger_report
 from mesh.commands import cases_text
 from mesh.commands.cases_json import cases_document, history_document
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.views.wristbands.cases import find_cases
 from tests.cases import BARS, TILL, VENUE, Replica
@@ -84,6 +86,51 @@ def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
     accounts = audit(arrived, history.rng, history.rules).accounts
     del accounts["card_liability"], accounts["suspense"]  # These are the other side of each amount.
     assert totals == accounts
+
+
+@pytest.mark.parametrize("seed", seeds(5, 40))
+def test_missing_writes_never_make_a_double_spend_of_one_wristband(seed):
+    history = DisputedHistory(seed, is_empty=True)
+    chip = history.chips[0]
+    for step in history.rng.choices([history.sell, history.unposted_writes, history.top_up, history.void], k=8):
+        step(chip)
+    for share in (1, 0.7, 0.4):
+        assert not build_views(history.deliveries(share)).cards.account(chip.card).conflicts
+
+
+@pytest.mark.parametrize("seed", seeds(5, 40))
+def test_credit_restores_the_balance_from_before_the_clone(seed):
+    """The clone's first entries may arrive only after the decision."""
+    history = DisputedHistory(seed, is_empty=True)
+    history.edit(rules=RULES_ACCOUNTS, limits=ConfiguredLimits(copy_cap_minor=50000))
+    chip = Wristband(VENUE, 3)
+    chip.issue(history.till, 20000)
+    clone = chip.clone()
+    own = history.sell(chip)
+    history.unposted_writes(clone)
+    history.sell(clone)
+    if not history.replica().account(chip).conflicts:  # Too many writes are missing to tell the copies apart.
+        history.logs.append(history.missing)
+    history.decide(CaseAction.CREDIT, own)
+    for late in ([], [history.missing]):
+        assert Replica([*history.logs, *late]).account(chip).balance_minor == chip.balance
+
+
+def test_late_taps_from_before_the_clone_are_not_credited():
+    history, chip = DisputedHistory(0, is_empty=True), Wristband(VENUE, 3)
+    history.edit(rules=RULES_ACCOUNTS, limits=ConfiguredLimits(copy_cap_minor=50000))
+    chip.issue(history.till, 5000)
+    chip.sell(history.missing, 100)
+    clone, lost = chip.clone(), LogWriter(BARS[2], number=1)
+    for copy, amount_minor in ((chip, 200), (clone, 300)):
+        copy.sell(lost, amount_minor)
+    own = chip.sell(lost, 10)
+    clone.sell(lost, 20)
+    chip.sell(history.bar_a, 400)
+    clone.sell(history.bar_b, 500)
+    history.decide(CaseAction.CREDIT, own)
+    account = Replica([*history.logs, history.missing]).account(chip)
+    assert [credit.amount_minor for credit in account.borne] == [500]
 
 
 def branch_shapes(length_max):

@@ -78,13 +78,19 @@ def _claimed_branch(account: WristbandAccount, claim: ReimbursementClaim) -> lis
 
 
 def decided_taps(account: WristbandAccount, decision: CaseDecision) -> list[Transaction]:
-    """Return the taps that a decision disputes, with later taps of those copies other than top-ups."""
+    """Return the taps that a decision disputes, with those copies' late taps other than top-ups."""
     children, disputed = index_by_record_read(account.history), decision.disputed
     taps = [tap for tap in account.history if tap.written in disputed and tap.operation != MOVED_AWAY]
     taps.sort(key=lambda tap: tap.consumed != decision.consumed)
     unseen = (child for tap in taps for child in children.get(tap.written, ()) if child.written not in decision.seen)
-    later = [tap for start in unseen for tap in walk_branch(start, children) if tap.operation not in TOP_UPS]
-    return _with_voids(account, [*taps, *later])
+    later = [tap for start in unseen for tap in walk_branch(start, children)]
+    for start in children.get(decision.consumed, ()):
+        # A link stood for several missing writes, and the first of them has arrived since.
+        branch = [] if start.written in decision.seen else list(walk_branch(start, children))
+        records = {tap.written for tap in branch}
+        if records & disputed and decision.kept not in records:
+            later += [tap for tap in branch if tap.written not in decision.seen]
+    return _with_voids(account, [*taps, *(tap for tap in later if tap.operation not in TOP_UPS)])
 
 
 def _with_voids(account: WristbandAccount, taps: Sequence[Transaction]) -> list[Transaction]:
