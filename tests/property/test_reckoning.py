@@ -255,14 +255,8 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
         sold[str(device.serial)] -= amount if account == "venue_sales" else 0
     assert sold == Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
     assert sold == Counter({str(device.serial): sales.report()["owed"] for device, sales in books.registers.items()})
-    # The report lists every case of the wristbands on which two valid taps consumed one record.
-    wristbands = {card for card, _ in books.double_spends}
     listed = {(bytes.fromhex(one["card"]), bytes.fromhex(one["consumed"])): one["taps"] for one in report["conflicts"]}
-    assert {
-        fork: {(tap.entry.log.hex(), tap.entry.seq) for tap in taps}
-        for fork, taps in books.forks.items()
-        if fork[0] in wristbands
-    } == {
+    assert {fork: {(tap.entry.log.hex(), tap.entry.seq) for tap in taps} for fork, taps in books.forks.items()} == {
         fork: {(tap["log"], tap["seq"]) for tap in taps}
         for fork, taps in listed.items()
         if fork in books.forks or fork not in books.claimed
