@@ -113,7 +113,20 @@ class Counters:
         self._clear(station)
         self.story.append(f"{person.name} at {station.name}, {chip.name}, {name}: {', '.join([*notes, _say(screen)])}")
         self.venue.sync()
+        self.attend()
         return screen
+
+    def attend(self) -> None:
+        """Let the readers settle torn credits whose wristbands have been replaced."""
+        for station in {place: None for place, _, _ in self._open_credits.values() if place in self.venue.readers}:
+            while screens := station.tick():
+                self._observe(station, self._confirm(station, screens))
+                self.story.append(f"{station.name} settles a torn credit")
+                self.venue.sync()
+
+    def _confirm(self, station: Station, screens: list[Screen]) -> list[Screen]:
+        """Answer the question about a torn tap. Only a credit is ever left open, and the guest has paid for that."""
+        return [*screens, *station.enter(events.Served())] if _is_notice(screens[-1], TapNotice.ASK_SERVED) else screens
 
     def _after_check(
         self, station: Station, person: Person, chip: Chip, mishap: Mishap, notes: list[str]
@@ -157,9 +170,7 @@ class Counters:
         self, station: Station, person: Person, chip: Chip, tear: Tear | None = None, read: ChipState | None = None
     ) -> Screen:
         read = chip.state if read is None else read
-        screens = station.present(chip, tear)
-        if _is_notice(screens[-1], TapNotice.ASK_SERVED):
-            screens += station.enter(events.Served())  # Only a credit is left open, and the guest has paid for that.
+        screens = self._confirm(station, station.present(chip, tear))
         for screen in screens:
             if isinstance(screen, Green) and screen.intent.tap_id not in self.taps:
                 self._add_tap(station, person, chip, screen.intent, read)
@@ -186,7 +197,7 @@ class Counters:
         """Note the taps that the device has now recorded, and hand back what was paid for those that it aborted."""
         still_open = {intent.tap_id for intent in station.checkout.machine.torn_intents}
         recorded = {screen.intent.tap_id for screen in screens if isinstance(screen, Green)}
-        recorded |= {intent.tap_id for intent in station.checkout.machine.committed_intents}
+        recorded |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice is TapNotice.COUNTS_AS_PAID}
         for tap_id, (place, person, _) in list(self._open_credits.items()):
             if place is station and tap_id not in still_open:
                 del self._open_credits[tap_id]

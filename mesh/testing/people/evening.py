@@ -246,6 +246,8 @@ class Evening:
             for chip in thief.chips:
                 self._counters.order(till, thief, chip, _PAYOUT)
             if remedy is not None:
+                for tap in owner.guest.taps:
+                    tap.is_void |= tap.moment is None  # The manager retires the till to credit such a torn top-up.
                 self._staff.replace_unknown_wristbands(till, owner)
                 self._cash_out(till, owner, Remedy.CREDIT)
                 yield from truth.check_guest(owner.guest, cap)
@@ -268,8 +270,7 @@ class Evening:
         self.revoke(Step(""))
         for owner in self._owners:
             self._counters.return_to_torn_taps(owner)
-        for station in venue.readers:  # A torn top-up whose wristband is gone will never be recorded.
-            self._void_taps(station, venue.knowledge.now)
+        self._counters.attend()
 
     def _check_wristbands(self) -> Iterator[Violation]:
         trusted = {station.name for station in self._venue.readers}

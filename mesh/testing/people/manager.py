@@ -98,7 +98,8 @@ class Manager:
     def _first_disowned_taps(self, card: bytes) -> list[Transaction]:
         source = self._cases()
         known = {tap.written for tap in source.account(card).history}
-        taps = [tap.transaction for tap in list_taps(source, card) if tap.transaction.written in known]
+        stored = (tap.transaction for tap in list_taps(source, card))
+        taps = [tap for tap in stored if tap.written in known or tap.tap_id in self._counters.taps]
         disowned = {tap.written: tap for tap in taps if not self._counters.is_by_owner(tap.tap_id)}
         return [tap for tap in disowned.values() if tap.consumed not in disowned]
 

@@ -186,7 +186,7 @@ def check_bar(device: str, guests: list[Guest], posted: int) -> Iterator[Violati
     """Check assertion 2 for a bar, given its sales in the ledger less voids and refunds."""
 
     def is_here(tap: Tap) -> bool:
-        return tap.device == device
+        return tap.device == device and tap.moment is not None
 
     served = sum(
         guest.total(Flow.SERVED, where=is_here) - guest.total(Flow.RETURNED, where=is_here) for guest in guests
