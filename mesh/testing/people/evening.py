@@ -289,9 +289,11 @@ class Evening:
             before = len(owner.guest.taps)
             if remedy is not None:
                 self._staff.help_guest(till, owner, remedy)
-            for chip in owner.chips:
+            for chip in list(owner.chips):
                 screen = self._counters.look(till, owner, chip)
                 if isinstance(screen, Balance) and screen.balance_minor:
-                    self._counters.order(till, owner, chip, _PAYOUT)
+                    is_declined = isinstance(self._counters.order(till, owner, chip, _PAYOUT), Red)
+                    if is_declined and remedy is not None:
+                        self._staff.reissue(till, owner, chip.wristband, NO_MISHAP)
             if len(owner.guest.taps) == before:
                 return
