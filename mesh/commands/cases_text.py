@@ -60,17 +60,7 @@ def history_lines(history: Fields) -> Iterator[str]:
     for key, credit in (("reimbursed_minor", "reimbursements"), ("credited_top_ups_minor", "missing top-ups")):
         if history[key]:
             yield f"That includes {money(history[key])} credited for {credit}."
-    rows = [
-        (
-            tap["name"],
-            _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"),
-            tap["device"],
-            _amount(tap, money),
-            "" if tap["balance_minor"] is None else money(tap["balance_minor"]),
-            "disputed" if tap["is_disputed"] else "",
-        )
-        for tap in history["taps"]
-    ]
+    rows = [(tap["name"], *_describe(tap, money), "disputed" if tap["is_disputed"] else "") for tap in history["taps"]]
     yield ""
     yield from _table([("TAP", "TIME", "BAR", "AMOUNT", "BALANCE WRITTEN", ""), *rows])
     yield ""
@@ -79,6 +69,13 @@ def history_lines(history: Fields) -> Iterator[str]:
     yield "To credit purchases that were not the guest's, or a missing top-up, run at the office:"
     yield f"  tapmesh cases resolve {number} credit --from TAP --venue DIR"
     yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME --venue DIR"
+
+
+def _describe(tap: Fields, money: _Money) -> tuple[str, str, str, str]:
+    if tap["operation"] == "none":
+        return "", "", "entry missing", ""
+    balance = "" if tap["balance_minor"] is None else money(tap["balance_minor"])
+    return _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"), tap["device"], _amount(tap, money), balance
 
 
 def _branch_table(branches: Sequence[Fields], money: _Money) -> Iterator[str]:
@@ -122,7 +119,7 @@ def _status_lines(case: Fields) -> Iterator[str]:
         when = _time(decision["time_ms"], "%Y-%m-%d %H:%M")
         yield f"{_PAST_TENSE[decision['action']]}{within} by {decision['manager']} at {when}{kept}."
     if case["is_voided"]:
-        yield "The disputed taps are no longer valid, so the account does not pay them and needs no credit."
+        yield "No disputed tap is valid, so the account does not pay for any and needs no credit."
     if case["resolution"] == "reimbursed":
         yield "A till has reimbursed the guest."
     elif case["resolution"] is None:

@@ -6,11 +6,14 @@ with an older state that no reader accepts. The manager's decision then creates 
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.core.device_name import folded_name
-from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.views.wristbands.account import Basis, WristbandAccount, describe_fork, index_by_record_read, walk_branch
 from mesh.views.wristbands.cases import (
     Branch,
@@ -42,17 +45,19 @@ class Selection:
 
 
 def list_taps(source: CaseSource, card: bytes) -> list[BranchTap]:
-    """Return all stored taps of a wristband, in the order of its counter. An invalid one is marked as unposted."""
+    """Return a wristband's taps in the order of its counter, with invalid ones and missing ones that a tap has read."""
     account = source.account(card)
     posted = {tap.written for tap in account.counted}
-    invalid = {tap.written: tap.as_unposted() for tap in account.uncounted if tap.written not in posted}
+    unposted = {tap.written: tap.as_unposted() for tap in account.uncounted if tap.written not in posted}
+    unposted |= {link.written: link for link in account.links}
 
     def position(tap: BranchTap) -> tuple[bool, int, int, bytes]:
-        seq = 0 if (record := tap.record) is None else record.seq
-        is_reissue = tap.transaction.operation == MOVED_AWAY
-        return is_reissue, 0 if is_reissue else seq, tap.time_ms or 0, tap.transaction.written
+        if tap.transaction.operation == MOVED_AWAY or tap.entry is None:
+            return True, 0, tap.time_ms or 0, tap.transaction.written
+        seq = decode_record(decode_tap(tap.entry.body).written[:RECORD_BYTES]).seq - tap.transaction.is_stand_in
+        return False, seq, tap.time_ms or 0, tap.transaction.written
 
-    return sorted((read_tap(source, tap) for tap in (*account.counted, *invalid.values())), key=position)
+    return sorted((read_tap(source, tap) for tap in (*account.counted, *unposted.values())), key=position)
 
 
 def select_dispute(
@@ -62,21 +67,20 @@ def select_dispute(
 
     Args:
         name: A case id or a wristband's number.
-        keep: The guest's branch. Without a case, the guest's last tap or its bar.
+        keep: The guest's branch, or else the guest's last tap. Without a case, that tap's bar will do.
         first: The first tap that was not the guest's.
         last: The last such tap, if the guest got the wristband back.
     """
     card = select_wristband(source, name)
     cases = list(cases_of(source, card))
-    if first is None and (cases or keep is None):
+    taps = [tap for tap in list_taps(source, card) if tap.transaction.operation != MOVED_AWAY]
+    if first is not None:
+        start = _select_tap(first, taps)
+    elif keep is None or (cases and not _is_later_tap(keep, taps, cases)):
         case = select_case(name, cases)
         return Selection(case, None if keep is None else select_branch(keep, case))
-    taps = [tap for tap in list_taps(source, card) if tap.transaction.operation != MOVED_AWAY]
-    if first is None:
-        assert keep is not None
-        start, keep = _tap_after(_select_last_own(keep, taps), taps), None
     else:
-        start = _select_tap(first, taps)
+        start, keep = _write_after(keep, taps), None
     account = _with_link(source.account(card), start)
     named = _span(account, start, None if last is None else _select_tap(last, taps))
     case = _find_case(match_cases(name, cases) if cases else [], start, keep) or _open_case(
@@ -103,24 +107,32 @@ def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
     return matches[0]
 
 
-def _select_last_own(name: str, taps: Sequence[BranchTap]) -> Transaction:
-    """Find a tap by its name, or the last valid tap at a bar."""
+def _is_later_tap(name: str, taps: Sequence[BranchTap], cases: Iterable[DoubleSpendCase]) -> bool:
+    """Return True if this is the name of a tap, but not of a branch."""
+    branches = {branch.name for case in cases for branch in case.branches}
+    return name.strip().lower() in {branch_name(tap.transaction.written) for tap in taps} - branches
+
+
+def _write_after(name: str, taps: Sequence[BranchTap]) -> Transaction:
+    """Return the write after the guest's last tap, which is given by its name or its bar.
+
+    If a name is given and no write is known, a placeholder stands for the writes that only the wristband shows.
+    """
     at_bar = [tap for tap in taps if tap.transaction.is_posted and folded_name(tap.device) == folded_name(name)]
-    return at_bar[-1].transaction if at_bar else _select_tap(name, taps)
-
-
-def _tap_after(own: Transaction, taps: Sequence[BranchTap]) -> Transaction:
-    valid = [tap.transaction for tap in taps if tap.transaction.is_posted or tap.transaction == own]
-    if own == valid[-1]:
+    own = at_bar[-1].transaction if at_bar else _select_tap(name, taps)
+    later = [tap.transaction for tap in taps if tap.transaction.consumed == own.written]
+    if later:
+        return max(later, key=lambda tap: tap.is_posted)
+    if at_bar:
         raise NoSuchCase(
-            f"no tap after {branch_name(own.written)} is known here. Name the first tap that was not the guest's with "
-            "--from; 'tapmesh cases history' lists the taps"
+            f"no tap after {branch_name(own.written)} is known here. Let the entries arrive. If they are lost, use "
+            f"--keep {branch_name(own.written)} to dispute whatever the wristband shows after that tap"
         )
-    return valid[valid.index(own) + 1]
+    return own.as_stand_in(own.written, hashlib.sha256(own.written).digest()[:HASH_PREFIX_BYTES])
 
 
 def _with_link(account: WristbandAccount, tap: Transaction) -> WristbandAccount:
-    """Add an invalid tap that no valid tap has read: the manager says that it reached the wristband."""
+    """Add an unposted write that no valid tap has read: the manager says that it reached the wristband."""
     return account if tap in account.history else replace(account, links=(*account.links, tap))
 
 

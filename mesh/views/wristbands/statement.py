@@ -111,7 +111,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
             signers[data] = None if data in logged else signers.get(data) or witness.log_key
     known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
     account = cards.account(card)
-    disputed = _with_successors(account.disputed, [known[data] for data in signers.keys() - logged], known.values())
+    disputed = _disputed_records(account, [known[data] for data in signers.keys() - logged], known.values())
     provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
     for data in sorted(signers.keys() - trusted):
         gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
@@ -137,12 +137,15 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
     return AccountStatement(balance, provisional_minor, tuple(missing), newest, max(0, movable) if newest else 0)
 
 
-def _with_successors(
-    disputed: frozenset[bytes], unlogged: Iterable[KnownRecord], known: Collection[KnownRecord]
-) -> frozenset[bytes]:
+def _disputed_records(
+    account: WristbandAccount, unlogged: Iterable[KnownRecord], known: Collection[KnownRecord]
+) -> set[bytes]:
+    """Return the disputed records, with the unlogged ones that follow one of them, or the guest's last tap."""
+    last_own = {signed.body.kept for signed in account.decisions if signed.body.kept == signed.body.consumed}
+    disputed = set(account.disputed)
     for record in sorted(unlogged, key=lambda record: record.seq) if disputed else ():
-        if record_before(record, known).hash in disputed:
-            disputed |= {record.hash}
+        if record_before(record, known).hash in disputed | last_own:
+            disputed.add(record.hash)
     return disputed
 
 

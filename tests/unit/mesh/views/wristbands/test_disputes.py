@@ -332,3 +332,16 @@ def test_ledger_announces_a_fork_at_a_missing_tap_once_the_account_is_overdrawn(
             ledger.accept(uploads(scene.logs))
         verdicts = [check.verdict for check in ledger.answered(0, 10).questions if check.card == scene.guest.card]
     assert verdicts == [CheckVerdict.HELD]
+
+
+@pytest.mark.parametrize("is_used_since", [False, True])
+def test_manager_releases_what_a_write_without_an_entry_withholds(scene, is_used_since):
+    last_own = record_hash(scene.guest.sealed).hex()[:6]
+    cancelled = scene.guest.sell(scene.lost, 4000)
+    if is_used_since:
+        scene.guest.sell(scene.bar_a, 500)
+    shown, spent_minor = (cancelled.written, BARS[1]), 500 * is_used_since
+    assert scene.movable(shown) == 6000 - spent_minor
+    naming = {"first": cancelled, "last": cancelled} if is_used_since else {"keep": last_own}
+    assert scene.resolve(**naming).is_new and not scene.resolve(**naming).is_new
+    assert scene.movable(shown) == scene.balance() == 10000 - spent_minor
