@@ -120,6 +120,7 @@ def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
         **fields,
         **({"operation": "none", "amount_minor": 0} if transaction.is_stand_in else {}),
         "balance_minor": None if (record := tap.record) is None else record.balance,
+        "moved_to": None if tap.moved_to is None else wristband_number(tap.moved_to),
         "is_valid": transaction.is_posted,
         "is_disputed": transaction.written in account.disputed,
     }

@@ -242,6 +242,8 @@ def _amount(tap: Fields, money: _Money) -> str:
     if tap["operation"] == "none":
         return "none after this entry"
     amount = f"{tap['operation'].replace('_', '-')} {money(tap['amount_minor'])}"
+    if tap.get("moved_to"):
+        return f"{amount} to {tap['moved_to']}"
     return amount if tap.get("is_valid", True) else f"{amount} (not valid)"
 
 

@@ -130,8 +130,12 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     for label, cards in (("Blocked", effect.blocked), ("No longer blocked", effect.unblocked)):
         if cards:
             yield f"{label}: {_shorten([wristband_number(card) for card in cards])}."
+    if effect.uncorroborated:
+        yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
+        yield "They are branches of double spends that no other device witnessed, and may be a thief's inventions."
+        yield "If a clone made them, resolve those cases first: see 'tapmesh cases list'."
     if any(tap.operation == Operation.SALE for tap in effect.invalidated):
-        yield "Sales after the cutoff are kept: the bar is paid from suspense, and no wristband is debited."
+        yield "These sales are kept: the bar is paid from suspense, and no wristband is debited."
     if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
         yield "If a guest did pay for one of these top-ups, credit it with 'tapmesh cases credit-top-up'."
 

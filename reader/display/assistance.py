@@ -109,30 +109,30 @@ def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:
 
 
 def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes], str], currency: Currency) -> str:
-    """Describe writes whose entries have not arrived, or return an empty string if there are none."""
-    entries = []
+    """Describe writes whose entries are untrusted or have not arrived, or return an empty string if there are none."""
+    entries: dict[bool, list[str]] = {False: [], True: []}
     for write in missing:
-        spent, credited, writer = write.said.spent_minor, write.said.credited_minor, writer_name(write.record)
-        if spent is None or credited is None:
-            entries.append(_("taps of unknown amount, the last at {writer}").format(writer=writer))
-        elif credited > spent:
-            entries.append(
-                _("{amount} put on at {writer}, not counted").format(
-                    amount=currency.format(credited - spent), writer=writer
-                )
-            )
-        else:
-            entries.append(
-                _("{amount} paid at {writer}, taken off").format(
-                    amount=currency.format(spent - credited), writer=writer
-                )
-            )
-    if not entries:
-        return ""
-    return _(
+        entries[write.is_untrusted].append(_describe_write(write, writer_name(write.record), currency))
+    absent = _(
         "Entries that have not come here: {entries}. When they come, the same command moves the rest. If that device "
         "is lost, a manager can credit a top-up or a disputed purchase: see 'tapmesh cases history'"
-    ).format(entries=join("; ", entries))
+    )
+    untrusted = _(
+        "Entries of a revoked or untrusted device: {entries}. If the guest made such a top-up, or did not make such a "
+        "purchase, a manager can credit it: see 'tapmesh cases history'"
+    )
+    texts = ((absent, entries[False]), (untrusted, entries[True]))
+    return join(". ", (text.format(entries=join("; ", listed)) for text, listed in texts if listed))
+
+
+def _describe_write(write: MissingWrite, writer: str, currency: Currency) -> str:
+    spent, credited = write.said.spent_minor, write.said.credited_minor
+    if spent is None or credited is None:
+        return _("taps of unknown amount, the last at {writer}").format(writer=writer)
+    amount = currency.format(abs(credited - spent))
+    if credited > spent:
+        return _("{amount} put on at {writer}, not counted").format(amount=amount, writer=writer)
+    return _("{amount} paid at {writer}, taken off").format(amount=amount, writer=writer)
 
 
 def _total_spent(side: Sequence[AccountLine]) -> int:

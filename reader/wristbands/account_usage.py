@@ -52,7 +52,10 @@ def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:
     """Return True if a balance above the known account may have another cause than a top-up in transit."""
-    return cards.has_aborted_credit(presented.card) or not fits_history(cards, presented)
+    account = cards.account(presented.card)
+    posted = {txn.written for txn in account.counted}
+    has_invalid_credit = any(txn.delta_minor > 0 and txn.written not in posted for txn in account.uncounted)
+    return has_invalid_credit or cards.has_aborted_credit(presented.card) or not fits_history(cards, presented)
 
 
 def fits_history(cards: WristbandsView, presented: WristbandRecord) -> bool:

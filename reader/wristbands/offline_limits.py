@@ -10,7 +10,7 @@ The offline counters are part of the signed wristband record. These rules apply,
    to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
 4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
    top-up whose entry has not arrived, and bounds a forged balance. A record that does not fit the known history may not
-   overdraw it at all, nor may a wristband with an aborted credit. Money that is reserved for another tap cannot be
+   overdraw it at all, nor may a wristband with an invalid credit. Money that is reserved for another tap cannot be
    spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.

@@ -12,7 +12,7 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import Transaction
+from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.views.cutoff.history import DeviceHistory, HistoryEntry
@@ -32,6 +32,8 @@ class CutoffEffect:
     """In minor units, by the id of each wristband whose transactions or balance change."""
     blocked: tuple[bytes, ...] = ()
     unblocked: tuple[bytes, ...] = ()
+    uncorroborated: tuple[Transaction, ...] = ()
+    """The invalidated taps from before the cutoff: branches of double spends that no other device corroborates."""
 
 
 class _Account(NamedTuple):
@@ -59,14 +61,17 @@ def preview_cutoff(
         after = {card: _account(views, card) for card in sorted(cards)}
     pairs = ((card, _account(views, card), new) for card, new in after.items())
     differences = [(card, old, new) for card, old, new in pairs if old != new]
+    invalidated = _sort_by_position(tap for _, old, new in differences for tap in old.transactions - new.transactions)
+    cut_off = {entry.id[:HASH_PREFIX_BYTES] for entry, is_trusted in changed if not is_trusted}
     return CutoffEffect(
-        _sort_by_position(tap for _, old, new in differences for tap in old.transactions - new.transactions),
+        invalidated,
         _sort_by_position(tap for _, old, new in differences for tap in new.transactions - old.transactions),
         Counter(entry.kind for entry, is_trusted in changed if not is_trusted),
         Counter(entry.kind for entry, is_trusted in changed if is_trusted),
         {card: new.balance_minor - old.balance_minor for card, old, new in differences},
         tuple(card for card, old, new in differences if new.is_blocked and not old.is_blocked),
         tuple(card for card, old, new in differences if old.is_blocked and not new.is_blocked),
+        tuple(tap for tap in invalidated if tap.entry_id not in cut_off and tap.operation != Operation.VOID),
     )
 
 

@@ -98,6 +98,12 @@ class BranchTap:
             return None
         return decode_record(decode_tap(self.entry.body).written[:RECORD_BYTES])
 
+    @property
+    def moved_to(self) -> bytes | None:
+        """The id of the new wristband, if this is the debit side of a reissue."""
+        record = self.record if self.transaction.operation == MOVED_AWAY else None
+        return None if record is None else record.card
+
 
 @dataclass(frozen=True, slots=True)
 class Branch:

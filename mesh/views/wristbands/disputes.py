@@ -12,13 +12,14 @@ or a revocation on either branch, and a manager can dispute taps where no second
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.entries.case_decision import CaseDecision
-from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import (
     Basis,
     ConflictBranches,
@@ -52,6 +53,16 @@ class Dispute(NamedTuple):
     def of_claim(cls, claim: ReimbursementClaim, taps: Iterable[Transaction]) -> Dispute:
         records = frozenset(tap.written for tap in taps)
         return cls(claim.consumed, claim.consumed, records, records)
+
+
+def unknown_successor(record: bytes) -> bytes:
+    """Return the name with which a decision disputes the writes that have no entry, if `record` has no known child."""
+    return hashlib.sha256(record).digest()[:HASH_PREFIX_BYTES]
+
+
+def disputes_missing_writes(account: WristbandAccount) -> bool:
+    """Return True if a manager has decided that the guest owes nothing for writes without a valid entry."""
+    return any(unknown_successor(signed.body.consumed) in signed.body.disputed for signed in account.decisions)
 
 
 def claimed_taps(account: WristbandAccount, claim: ReimbursementClaim) -> list[Transaction]:

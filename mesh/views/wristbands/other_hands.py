@@ -6,13 +6,12 @@ with an older state that no reader accepts. The manager's decision then creates 
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.core.device_name import folded_name
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.views.wristbands.account import Basis, WristbandAccount, describe_fork, index_by_record_read, walk_branch
 from mesh.views.wristbands.cases import (
@@ -30,7 +29,7 @@ from mesh.views.wristbands.cases import (
     select_case,
     select_wristband,
 )
-from mesh.views.wristbands.disputes import find_neighbour
+from mesh.views.wristbands.disputes import find_neighbour, unknown_successor
 from mesh.views.wristbands.number import wristband_number
 
 
@@ -73,7 +72,9 @@ def select_dispute(
     """
     card = select_wristband(source, name)
     cases = list(cases_of(source, card))
-    taps = [tap for tap in list_taps(source, card) if tap.transaction.operation != MOVED_AWAY]
+    taps = list_taps(source, card)
+    _refuse_reissue(first, taps)
+    taps = [tap for tap in taps if tap.transaction.operation != MOVED_AWAY]
     if first is not None:
         start = _select_tap(first, taps)
     elif keep is None or (cases and not _is_later_tap(keep, taps, cases)):
@@ -98,6 +99,16 @@ def select_dispute(
     undisputed = [branch for branch in rest if branch.first_record not in earlier]
     kept = undisputed[0] if len(undisputed) == 1 else _untapped_branch(source, account, case.conflict.facts[0])
     return Selection(case, kept, named | earlier.difference(kept.records))
+
+
+def _refuse_reissue(name: str | None, taps: Iterable[BranchTap]) -> None:
+    for tap in taps:
+        if (new := tap.moved_to) and branch_name(tap.transaction.written) == (name or "").strip().lower():
+            raise NoSuchCase(
+                f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, "
+                f"'reissue {wristband_number(new)}' at a till blocks it and returns the rest. Then dispute its "
+                f"purchases: see 'tapmesh cases history {wristband_number(new)}'"
+            )
 
 
 def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
@@ -128,7 +139,7 @@ def _write_after(name: str, taps: Sequence[BranchTap]) -> Transaction:
             f"no tap after {branch_name(own.written)} is known here. Let the entries arrive. If they are lost, use "
             f"--keep {branch_name(own.written)} to dispute whatever the wristband shows after that tap"
         )
-    return own.as_stand_in(own.written, hashlib.sha256(own.written).digest()[:HASH_PREFIX_BYTES])
+    return own.as_stand_in(own.written, unknown_successor(own.written))
 
 
 def _with_link(account: WristbandAccount, tap: Transaction) -> WristbandAccount:

@@ -6,7 +6,8 @@ entry:
 
 * The amount is debited provisionally, until the entry arrives.
 * Nothing is debited if the writer aborted the tap, because the guest was not served.
-* Nothing is debited if a till or a manager has attributed the write, or the one before it, to someone else.
+* Nothing is debited if a till or a manager has attributed the write, or the one before it, to someone else,
+  or if a manager has disputed all missing writes.
 * A top-up that a manager has credited is not credited again.
 * A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
 * If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
@@ -28,6 +29,7 @@ from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.disputes import disputes_missing_writes
 from mesh.views.wristbands.evidence import is_tap
 from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_fall, gap_ending_at, known_record, record_before
 from mesh.views.wristbands.reissues import outgoing_reissues
@@ -54,6 +56,8 @@ class MissingWrite:
     """The 42-byte record, which names its writer."""
     said: Gap
     """The gap that the record implies if it is genuine."""
+    is_untrusted: bool = False
+    """True if its entry is stored, but after a cutoff or a fork."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,10 +123,11 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
         if is_aborted and gap.writes == 1:
             continue
         fall = balance_fall(known[data], known.values())
-        if known[data].hash in disputed:
+        is_signed_credit = writer is not None and fall < 0
+        if known[data].hash in disputed or (disputes_missing_writes(account) and not is_signed_credit):
             forgiven += max(0, fall)
         elif is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
-            missing.append(MissingWrite(data, gap))
+            missing.append(MissingWrite(data, gap, is_untrusted=data in logged))
             withheld.append(max(0, fall) if data in logged else fall)  # An untrusted top-up pays for nothing.
         else:
             provisional += [gap.spent_minor, -gap.credited_minor]

@@ -128,3 +128,13 @@ def test_copy_cannot_spend_a_top_up_that_its_till_aborted(site):
     b.is_online = False
     assert b.pay(chip, 1), "this write is missing at the till, so it might be a top-up"
     assert not a.pay(chip, 4000) and a.pay(chip, 100)
+
+
+def test_untrusted_top_up_is_not_taken_for_one_in_transit(site):
+    a, stolen = site.readers
+    chip = site.top_up(a, 2000)
+    assert stolen.perform(chip, Operation.TOP_UP, 10_000) and a.pay(chip, 1000)
+    site.sync()
+    a.replica.views.cards.contest(stolen.log.log_id, 1)
+    a.is_online = False
+    assert not a.pay(chip, 1001) and a.pay(chip, 1000)

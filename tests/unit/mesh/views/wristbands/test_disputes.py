@@ -345,3 +345,20 @@ def test_manager_releases_what_a_write_without_an_entry_withholds(scene, is_used
     naming = {"first": cancelled, "last": cancelled} if is_used_since else {"keep": last_own}
     assert scene.resolve(**naming).is_new and not scene.resolve(**naming).is_new
     assert scene.movable(shown) == scene.balance() == 10000 - spent_minor
+
+
+def test_disputing_the_missing_writes_covers_an_earlier_fork(scene):
+    copy = scene.guest.clone()
+    copy.sell(scene.lost, 4000)
+    last = scene.guest.sell(scene.bar_a, 500)
+    assert scene.movable((copy.sealed, None)) == 5500
+    scene.resolve(keep=record_hash(last.written).hex()[:6])
+    assert scene.movable((copy.sealed, None)) == 9500
+
+
+def test_reissue_to_a_stranger_leads_to_the_replacement(scene):
+    stolen = Wristband(VENUE, 3)
+    reissue, number = stolen.reissue(scene.till, scene.guest, 10000), wristband_number(stolen.card)
+    assert f"to {number}" in "".join(history_lines(history_document(scene.replica().source, scene.guest.card)))
+    with pytest.raises(NoSuchCase, match=f"reissue {number}"):
+        scene.resolve(first=reissue)
