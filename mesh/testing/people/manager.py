@@ -17,8 +17,8 @@ from mesh.commands.exposure import exposure
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseAction
-from mesh.entries.transaction import Transaction
-from mesh.entries.wristband_record import key_id
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.errors import LocalError
 from mesh.shell.office.approvals import find_open_approvals
 from mesh.shell.office.device_history import read_history
@@ -121,6 +121,17 @@ class Manager:
         """Name the tap for `--to`. The guest's taps can follow a thief's that wrote the same record as a torn one."""
         branch = walk_branch(first, index_by_record_read(self._cases().account(card).history))
         return next((branch_name(tap.consumed) for tap in branch if self._counters.is_by_owner(tap.tap_id)), None)
+
+    def dispute_unrecorded_taps(self, guest: Guest, band: Wristband) -> None:
+        """Dispute the writes without an entry that the guest got nothing for, and any after the guest's last tap."""
+        card = self._counters.cards[band]
+        number, stored = wristband_number(card), [tap.transaction for tap in list_taps(self._cases(), card)]
+        states = (tap.states[-1] for tap in guest.taps if tap.by_owner and tap.states)
+        written = {record_hash(state.data[:RECORD_BYTES])[:HASH_PREFIX_BYTES] for state in states}
+        for name in (branch_name(tap.written) for tap in stored if tap.is_stand_in and tap.written not in written):
+            self._resolve(guest, band, number, CaseAction.CREDIT, first=name, last=name)
+        if own := [tap for tap in stored if tap.is_posted and tap.written in written and tap.operation != MOVED_AWAY]:
+            self._resolve(guest, band, number, CaseAction.CREDIT, keep=branch_name(own[-1].written))
 
     def _is_guests(self, branch: Branch) -> bool:
         return any(self._counters.is_by_owner(tap.transaction.tap_id) for tap in branch.taps if tap.entry is not None)

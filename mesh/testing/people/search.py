@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from mesh.testing.people.closing import close_evening
 from mesh.testing.people.counter import NO_MISHAP, Mishap
 from mesh.testing.people.evening import Evening, Step
 from mesh.testing.people.manager import Remedy
@@ -31,7 +32,7 @@ THEMES: Final = {
         "copy buy! buy thief_buys",
         "copy thief_buys! thief_buys buy",
         "copy pay_out! pay_out_everywhere",
-        "copy top_up@A! thief_buys@A buy",
+        "pay_out copy top_up@A! thief_buys@A buy",
     ),
     "cheats": (
         "partition@A copy_between_purchases@B spree@A pay_out@B",
@@ -129,7 +130,7 @@ def run_history(history: History) -> Outcome:
         try:
             for step in history.steps:
                 evening.run(step)
-            return Outcome(evening.story, list(evening.finish(history.remedy)))
+            return Outcome(evening.story, list(close_evening(evening, history.remedy)))
         except Exception as error:
             error.add_note(str(Outcome(evening.story, [])))
             raise
