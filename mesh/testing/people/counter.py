@@ -204,7 +204,7 @@ class Counters:
                 is_blind = self.venue.knowledge.is_blind(station.name, person.guest)
                 moment, tap = self.venue.knowledge.add(station.name, person.guest), self.taps[tap_id]
                 if tap_id in recorded:
-                    tap.moment = moment
+                    tap.moment, tap.is_void = moment, False
                 elif not tap.is_void:  # Otherwise a manager has credited it instead.
                     tap.flow, tap.states, tap.moment = Flow.MOVED, (), moment
                     tap.is_blind |= is_blind
