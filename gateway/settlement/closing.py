@@ -15,6 +15,7 @@ from mesh.entries.tap_body import decode_taps
 from mesh.entries.tap_validation import validate_taps
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
+from mesh.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
 from mesh.views.wristbands.losses import LossReason, explain_losses
 
@@ -61,7 +62,9 @@ def list_reimbursements(
         account = accounts.account(wristband)
         for paid in sorted(paid for paid in account.borne if not paid.is_top_up):
             named = (tx for tx in account.history if tx.tap_id == paid.tap_id)
-            purchase = min(named, key=lambda tx: tx.consumed != paid.consumed)
+            first = min(named, key=lambda tx: tx.consumed != paid.consumed)
+            branch = walk_branch(first, index_by_record_read(account.history))
+            purchase = next((tx for tx in branch if tx.delta_minor < 0), first)
             till, bar = logs.contexts[paid.log].log_id, names[purchase.log]
             reimbursements.append(
                 PostedReimbursement(

@@ -4,8 +4,8 @@ A check is decided in the transaction that stores the request or the entries tha
 its wristband is recomputed. An unchanged decision keeps its exact bytes. A decision is not updated to SPENT, because
 the reader no longer needs it by then.
 
-A granted approval (:mod:`mesh.core.approval`) is never decided again. It reserves its amount until its tap arrives, its
-device is revoked, or it is released, which makes it SPENT.
+A granted approval (:mod:`mesh.core.approval`) is never decided again. It reserves its amount until its tap arrives or
+it is released, which makes it SPENT.
 """
 
 from __future__ import annotations
@@ -173,10 +173,7 @@ class OnlineCheckTable:
 
     def _reserved_minor(self, row: CheckRow, transactions: Sequence[Transaction]) -> int:
         approval = row.granted
-        if approval is None or not approval.amount_minor or is_used(approval, transactions):
-            return 0
-        is_revoked = any(log.context.author.key_id == approval.device for log in self._logs.revoked_logs())
-        return 0 if is_revoked else approval.amount_minor
+        return 0 if approval is None or is_used(approval, transactions) else approval.amount_minor
 
     def _announce_block(self, wristband: bytes, account: WristbandAccount) -> None:
         """Tell all readers when a wristband is blocked or unblocked. Some get acknowledgements, but not its taps."""

@@ -21,6 +21,7 @@ from mesh.commands.publish import (
     sync_with_devices,
 )
 from mesh.core.currency import Currency
+from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.approvals import OpenApproval, list_approvals, release_approvals
 from mesh.shell.system.output import Json
@@ -55,12 +56,20 @@ def approvals_command(
 
 
 @click.command("release")
-@click.argument("number", metavar="WRISTBAND")
+@click.argument("number", metavar="[WRISTBAND]", required=False)
+@click.option("--device", metavar="NAME", help="Release the approvals of this reader, by its name or fingerprint.")
 @venue_option
 @network_options
 @_JSON
 def release_command(
-    number: str, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, as_json: bool
+    number: str | None,
+    device: str | None,
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    as_json: bool,
 ) -> None:
     """Release the money that a wristband has reserved for unfinished orders.
 
@@ -72,16 +81,18 @@ def release_command(
       tapmesh venue release 3f9a-77c2 --venue ./event
     """
     with exit_on_error():
+        if number is None and device is None:
+            raise LocalError("give a wristband's number or --device. 'tapmesh venue approvals' lists both")
         sync = partial(sync_with_devices, venue, peers, interface, mdns=mdns, quiet=True)
         publication = sync()
         print_registry_update(publication.recovery)
-        released, currency = trio.run(release_approvals, venue, number), read_config(venue).currency
+        released, currency = trio.run(release_approvals, venue, number, device), read_config(venue).currency
         if released and publication.reached:
             publication = sync()
     if as_json:
         print_json({"released": _fields(released), "currency": currency.code, "reached": bool(publication.reached)})
         return
-    nothing = f"Wristband {number} has no open approval. Nothing was changed."
+    nothing = f"{f'Wristband {number}' if number else device} has no open approval. Nothing was changed."
     echo_lines([f"Released: {_describe(one, currency)}" for one in released] or [nothing])
     if not publication.reached:
         advice = publishing_advice(venue, "No device was reached, so the release is not published yet")

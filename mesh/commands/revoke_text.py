@@ -118,6 +118,10 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     for text, transactions in (("no longer count", effect.invalidated), ("count again", effect.reinstated)):
         if transactions:
             yield f"{_summarise_transactions(transactions, money)} {text}."
+    if effect.approvals:
+        reserved = [f"{wristband_number(one.card)} ({money(one.amount_minor)})" for one in effect.approvals]
+        yield f"Still reserved for orders that this device may have completed: {_shorten(reserved)}."
+        yield "If it did not, release the money: see 'tapmesh venue release --help'."
     changes = sorted(effect.balance_changes.items(), key=lambda item: (item[1], item[0]))
     if not changes:
         yield "No transaction that this office knows of is affected."

@@ -78,7 +78,7 @@ class DeviceViews:
         """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
         self.checks = OnlineChecksView(root, self.trust, tables)
-        self.approvals = ApprovalsView(self.checks, self.cards, self.devices, own_logs, tables)
+        self.approvals = ApprovalsView(self.checks, self.cards, own_logs, tables)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
         self.closes = ClosesView(root, self.trust, tables)

@@ -12,6 +12,7 @@ from mesh.core.approval import ATTEMPTS, parse_approval
 from mesh.core.chain import EntryBatch
 from mesh.core.currency import Currency
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
+from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
@@ -76,7 +77,8 @@ class VenueViews:
     ) -> WristbandStanding:
         standing = self._views.cards.standing(card, record_hash, parent, tap_id)
         revoked = [] if writer is None else self._revoked_writers(writer)
-        if not revoked or self._views.cards.writes(card, record_hash):
+        cards = self._views.cards
+        if not revoked or cards.writes(card, record_hash) or cards.given_up_by(record_hash[:HASH_PREFIX_BYTES]):
             return standing
         return replace(standing, unvouched=revoked[0])
 

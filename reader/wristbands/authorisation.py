@@ -416,7 +416,12 @@ def _check_offline_limits(
 
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
     """Require an approval to move more than the ceiling, because the old wristband may have spent it elsewhere."""
-    if tap.amount_minor <= terms.limits.ceiling_minor or (old := decode_record(tap.about).card) == presented.card:
+    if (old := decode_record(tap.about).card) == presented.card:
+        return None
+    if presented.settlement.has_other_history:
+        advice = _("This wristband shows more than its account has. Reissue onto a new wristband instead.")
+        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
+    if tap.amount_minor <= terms.limits.ceiling_minor:
         return None
     settlement, response = presented.replaced, presented.replaced.response
     if response is None:

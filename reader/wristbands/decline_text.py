@@ -165,7 +165,8 @@ def check_unanswered(operation: Operation, limit: Limit, settlement: SettlementS
         problem = _("{limit}, and the office has not answered.")
     else:
         problem = _("{limit}, and the office cannot be reached now.")
-    return DeclineText(sentences(problem.format(limit=_limit_text(operation, limit)), action), attendee)
+    reserved = _("Money on it is reserved for an order at another reader.") if settlement.reserved_minor else ""
+    return DeclineText(sentences(problem.format(limit=_limit_text(operation, limit)), reserved, action), attendee)
 
 
 def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
@@ -200,7 +201,7 @@ def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
 def reserved_elsewhere(reserved: str) -> DeclineText:
     staff = _(
         "{amount} of this wristband's balance is reserved for an unfinished order. Try again once that order is "
-        "cancelled, or ask a manager to run 'tapmesh venue release'."
+        "cancelled, or ask a manager: see 'tapmesh venue approvals'."
     )
     attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the venue's office.")
     return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved))

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from mesh.core.approval import Approval
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.reimbursement import decode_reimbursement
@@ -34,6 +35,8 @@ class CutoffEffect:
     unblocked: tuple[bytes, ...] = ()
     uncorroborated: tuple[Transaction, ...] = ()
     """The invalidated taps from before the cutoff: branches of double spends that no other device corroborates."""
+    approvals: tuple[Approval, ...] = ()
+    """The device's open approvals, which stay open."""
 
 
 class _Account(NamedTuple):
@@ -72,7 +75,12 @@ def preview_cutoff(
         tuple(card for card, old, new in differences if new.is_blocked and not old.is_blocked),
         tuple(card for card, old, new in differences if old.is_blocked and not new.is_blocked),
         tuple(tap for tap in invalidated if tap.entry_id not in cut_off and tap.operation != Operation.VOID),
+        tuple(one for one in views.approvals.all_open() if _is_of_device(views, one, serial)),
     )
+
+
+def _is_of_device(views: DeviceViews, approval: Approval, serial: int) -> bool:
+    return any(device.serial == serial for device in views.devices.sealing(approval.device))
 
 
 def _account(views: DeviceViews, card: bytes) -> _Account:

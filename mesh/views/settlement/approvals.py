@@ -1,7 +1,7 @@
 """The approvals that reserve money in wristbands' accounts.
 
 An approval is *outstanding* until it is released, or its tap is known, whether valid or not. It is *open* if it is
-outstanding, the settlement service has granted it, and its device is not revoked, whose later taps would debit nobody.
+outstanding and the settlement service has granted it. That outlasts a revocation: a lost till may have paid it out.
 Order and duplicates of entries do not matter.
 """
 
@@ -17,7 +17,6 @@ from mesh.core.online_check import CARD_BYTES, decode_check_request, decode_chec
 from mesh.entries.approval_release import may_release
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
-from mesh.views.membership.devices import DevicesView
 from mesh.views.settlement.online_checks import OnlineChecksView
 from mesh.views.tables import Table, Tables
 from mesh.views.wristbands.view import WristbandsView
@@ -34,11 +33,10 @@ class ApprovalsView:
         self,
         checks: OnlineChecksView,
         cards: WristbandsView,
-        devices: DevicesView,
         own_logs: AbstractSet[bytes],
         tables: Tables,
     ) -> None:
-        self._checks, self._cards, self._devices, self._own_logs = checks, cards, devices, own_logs
+        self._checks, self._cards, self._own_logs = checks, cards, own_logs
         self._is_released: Table[dict[bytes, bool]] = tables.open("approvals")
         """By wristband id and subject."""
         self._requested: Table[bool] = tables.open("own approval requests")
@@ -89,7 +87,7 @@ class ApprovalsView:
 
     def open(self, card: bytes) -> list[Approval]:
         outstanding = self._outstanding(self.known(card))
-        return [approval for approval in outstanding if self._is_granted(approval) and not self._is_revoked(approval)]
+        return [approval for approval in outstanding if self._is_granted(approval)]
 
     def all_open(self) -> list[Approval]:
         """Return the open approvals of all wristbands, ordered by wristband id."""
@@ -106,9 +104,6 @@ class ApprovalsView:
                 account = self._cards.account(approval.card)
                 if not is_used(approval, (*account.counted, *account.uncounted)):
                     yield approval
-
-    def _is_revoked(self, approval: Approval) -> bool:
-        return any(device.serial in self._cards.trust.revocations for device in self._devices.sealing(approval.device))
 
     def _is_granted(self, approval: Approval) -> bool:
         response = self._checks.answer(approval.card, approval.subject)

@@ -3,7 +3,8 @@
 * Each double spend has at most one *effective* decision: the highest number wins, then the largest amount, then the
   smallest entry id.
 * A decision *covers* a double spend if it lists every tap of its branches, except those of the branch that it keeps.
-  That includes a double spend within a rejected branch. A tap that the manager had not seen reopens the case.
+  That includes a double spend within a rejected branch. A tap that the manager had not seen reopens the case,
+  except for a void or refund from rules version 4.
 * A double spend blocks its wristband unless an effective UNBLOCK decision covers it.
 * An effective decision *rejects* the records of the taps that it disputes, so that the other copies cannot pay.
 
@@ -13,8 +14,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
+from mesh.core.kinds import Operation
 from mesh.entries.case_decision import CaseAction, CaseDecision
+from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import (
     Basis,
@@ -24,6 +28,8 @@ from mesh.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
+
+_REFUNDS: Final = frozenset({int(Operation.VOID), int(Operation.REFUND)})
 
 
 def effective_decisions(decisions: Iterable[SignedDecision]) -> tuple[SignedDecision, ...]:
@@ -45,7 +51,10 @@ def covering_decisions(account: WristbandAccount, conflict: ConflictBranches) ->
     return [
         signed
         for signed in account.decisions
-        if all(tap.written in signed.body.seen for tap in other_branches(account, conflict, signed.body.kept))
+        if all(
+            tap.written in signed.body.seen or (account.rules >= RULES_ACCOUNTS and tap.operation in _REFUNDS)
+            for tap in other_branches(account, conflict, signed.body.kept)
+        )
     ]
 
 

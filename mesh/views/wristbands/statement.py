@@ -14,18 +14,19 @@ entry:
   debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
   the newest record, so that money already spent is not moved.
 
-A reissue also takes in the replacements that stay blocked after a double reissue.
+A reissue also takes in the replacements that stay blocked after a double reissue, and deducts what was spent from an
+untrusted reissue.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
@@ -138,7 +139,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
         restored = forgiven + sum(credit.amount_minor for credit in account.borne)
         unspent = balance - max(0, _net_of_credited(withheld, account))
         movable = min(unspent, known[_newest(known)].balance + restored - moved)
-    movable += _rejected_replacements_minor(cards, card)
+    movable += _rejected_replacements_minor(cards, card) - _spent_from_untrusted_reissues(cards, card)
     return AccountStatement(balance, provisional_minor, tuple(missing), newest, max(0, movable) if newest else 0)
 
 
@@ -162,17 +163,23 @@ def _rejected_replacements_minor(cards: WristbandsView, card: bytes) -> int:
     account = cards.account(card)
     unblocks = (signed.body for signed in account.decisions if signed.body.action is CaseAction.UNBLOCK)
     rejected = {record for decision in unblocks for record in decision.disputed}
-    pending, blocked = _replacements(cards, card, rejected.__contains__) if rejected else [], set[bytes]()
+    pending = _replacements(cards, card, [one for one in outgoing_reissues(account) if one.written in rejected])
+    blocked = set[bytes]()
     while pending:
         if (replacement := pending.pop()) not in {card, *blocked}:
             blocked.add(replacement)
-            pending += _replacements(cards, replacement, lambda record: True)
+            pending += _replacements(cards, replacement, outgoing_reissues(cards.account(replacement)))
     return sum(cards.account(replacement).balance_minor for replacement in blocked)
 
 
-def _replacements(cards: WristbandsView, card: bytes, is_wanted: Callable[[bytes], bool]) -> list[bytes]:
-    reissues = [reissue for reissue in outgoing_reissues(cards.account(card)) if is_wanted(reissue.written)]
-    return [decode_record(written).card for txn, written in cards.taps(card) if txn in reissues]
+def _spent_from_untrusted_reissues(cards: WristbandsView, card: bytes) -> int:
+    """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
+    invalid = [txn for txn in cards.account(card).uncounted if txn.operation == MOVED_AWAY]
+    return sum(max(0, -cards.account(new).balance_minor) for new in set(_replacements(cards, card, invalid)))
+
+
+def _replacements(cards: WristbandsView, card: bytes, reissues: Collection[Transaction]) -> list[bytes]:
+    return [decode_record(written).card for txn, written in cards.taps(card) if txn in reissues] if reissues else []
 
 
 def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:

@@ -229,12 +229,14 @@ def test_waiting_order_asks_again_after_a_managers_release(site, chip):
     assert greens(a.hold(chip))
 
 
-def test_revoked_devices_approval_reserves_nothing(site, chip):
+def test_revoked_devices_approval_stays_reserved_until_a_manager_releases_it(site, chip):
     a, b = site.readers
     approve_payout_and_cut_off(site, a, chip)
     revocation = site.world.venue.revocation(a.signer, (a.log, a.log.head_seq))
     publish(site, Role.MANAGER, Kind.REVOCATION, revocation)
     b.view.revoke(parse_revocation(revocation, site.root))
+    assert not b.pay_out(chip)
+    publish(site, Role.MANAGER, Kind.APPROVAL_RELEASE, open_approvals(site)[0].encode_release())
     assert b.pay(chip, 100) and b.pay_out(chip)
 
 

@@ -362,3 +362,17 @@ def test_reissue_to_a_stranger_leads_to_the_replacement(scene):
     assert f"to {number}" in "".join(history_lines(history_document(scene.replica().source, scene.guest.card)))
     with pytest.raises(NoSuchCase, match=f"reissue {number}"):
         scene.resolve(first=reissue)
+
+
+def test_what_was_spent_from_an_untrusted_reissue_counts_as_paid(scene):
+    replacement = Wristband(VENUE, 3)
+    replacement.reissue(scene.till_b, scene.guest, 10000)
+    replacement.sell(scene.bar_a, 2100)
+    scene.revoke(scene.till_b, 0)
+    assert (scene.balance(), scene.movable()) == (10000, 7900)
+
+
+def test_void_of_a_disputed_sale_does_not_block_the_guest_again(scene):
+    scene.decide(UNBLOCK, scene.own)
+    scene.copy.void(scene.bar_b, scene.stolen)
+    assert scene.replica().accepts(scene.band) and not scene.replica().accepts(scene.copy)

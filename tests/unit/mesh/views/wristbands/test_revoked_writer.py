@@ -132,6 +132,18 @@ async def test_forged_balance_behind_a_sale_needs_a_cutoff_before_the_theft(chec
     assert accepted == {"all stored entries": True, "before the theft": False}
 
 
+async def test_mac_record_of_a_cancelled_tap_pays_after_an_unrelated_revocation(checkout: Checkout) -> None:
+    small, till = Wristband(VENUE, 7, mac_key=b"m" * 16), LogWriter(TILL, number=5)
+    small.issue(till, 5000)
+    torn = small.tap(LogWriter(TILL, number=6), Operation.PAYOUT, 100)
+    till.abort(torn.tap_id, torn.written)
+    checkout.device.views.fold(
+        validate_batch(till.log_id, till.entries), parse_genesis(till.entries[0], VENUE.root), None
+    )
+    await checkout.revoke(2)
+    assert not isinstance(checkout.sale(small), TapRefusal)
+
+
 @pytest.mark.proves("M7")
 async def test_after_a_revocation_mac_records_need_their_tap_entry(
     checkout: Checkout,
