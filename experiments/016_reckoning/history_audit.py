@@ -190,7 +190,7 @@ def find_uncorroborated(
     guests = {step for step in history.steps if step.written in records}
     for claim in claims:
         if branch := history.branch_of(claim):
-            guests |= (set(history.consumers[claim.consumed]) - branch) | history.exempt_from(claim)
+            guests |= set(history.consumers[claim.consumed]) - branch
     invalid = set[bytes]()
     for rivals in history.double_spends().values():
         for first in rivals:
@@ -198,8 +198,8 @@ def find_uncorroborated(
             taps = [history.taps[step] for step in branch if not step.is_link]
             is_corroborated = any(tap.log.device.serial not in revoked or tap.operation == REISSUE for tap in taps)
             is_renewed = len({tap.written.number(25, 29) for tap in taps}) > 1
-            is_paid_out = any(tap.operation == PAYOUT for tap in taps)
-            if not (is_corroborated or is_renewed or is_paid_out or branch & guests):
+            is_at_till = any(tap.operation not in (SALE, VOID) for tap in taps)
+            if not (is_corroborated or is_renewed or is_at_till or branch & guests):
                 invalid |= {tap.entry.id for tap in taps}
     return invalid
 

@@ -122,7 +122,7 @@ def test_approval_of_a_failed_reader_is_released_by_a_manager_or_by_its_restart(
     fail_with_an_approval(bar)
     (approval,) = manage("approvals")["approvals"]
     assert (approval["device"], approval["amount_minor"]) == ("bar", 2000)
-    assert manage("release", approval["number"])["released"] == [approval]
+    assert manage("release", "--device", "bar")["released"] == [approval]
     assert manage("release", approval["number"])["released"] == []
 
     bar = reader.start(peer_option(gateway))

@@ -120,7 +120,6 @@ def guest_records(account: WristbandAccount, claims: Collection[ReimbursementCla
             records.update(
                 tap.written for tap in account.history if tap.consumed == claim.consumed and tap != branch[0]
             )
-            records.update(tap.written for tap in set(branch) - set(disputable_taps(account, claim.consumed, branch)))
     return frozenset(records)
 
 

@@ -68,6 +68,10 @@ def draft_decision(
         decision = _write_off(case, previous, config, has_paid=has_paid)
     elif kept is None:
         raise CannotResolve(f"name the guest's own branch with --keep: {branch_choices(case)}")
+    elif action is CaseAction.CREDIT and kept.is_reissue and _is_double_reissue(case):
+        raise CannotResolve(
+            "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
+        )
     else:
         decision = _credit(case, action, kept, previous, config, disputed)
     if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
@@ -81,6 +85,10 @@ def draft_decision(
         _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
+
+
+def _is_double_reissue(case: DoubleSpendCase) -> bool:
+    return sum(branch.is_reissue for branch in case.branches) > 1
 
 
 def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
@@ -160,7 +168,7 @@ def _check_unblock(
     above_cap_minor: int,
     config: VenueConfig,
 ) -> None:
-    if kept.is_reissue and sum(branch.is_reissue for branch in case.branches) > 1:
+    if kept.is_reissue and _is_double_reissue(case):
         return  # This unblocks the new wristband that the kept reissue wrote.
     if case.is_replaced:
         raise CannotResolve(

@@ -116,7 +116,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
             signers[data] = None if data in logged else signers.get(data) or witness.log_key
     known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
     account = cards.account(card)
-    disputed = _disputed_records(account, [known[data] for data in signers.keys() - logged], known.values())
+    disputed = _disputed_records(account, [known[data] for data in signers.keys() - trusted], known.values())
     provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
     for data in sorted(signers.keys() - trusted):
         gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
@@ -144,13 +144,20 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
 
 
 def _disputed_records(
-    account: WristbandAccount, unlogged: Iterable[KnownRecord], known: Collection[KnownRecord]
+    account: WristbandAccount, unposted: Collection[KnownRecord], known: Collection[KnownRecord]
 ) -> set[bytes]:
-    """Return the disputed records, with the unlogged ones that follow one of them, or the guest's last tap."""
-    last_own = {signed.body.kept for signed in account.decisions if signed.body.kept == signed.body.consumed}
-    disputed = set(account.disputed)
-    for record in sorted(unlogged, key=lambda record: record.seq) if disputed else ():
-        if record_before(record, known).hash in disputed | last_own:
+    """Return the disputed records, and the unposted ones that follow them or do not lead to the guest's last tap."""
+    disputed, parents = set(account.disputed), {txn.written: txn.consumed for txn in account.history}
+    for decision in (signed.body for signed in account.decisions):
+        if decision.kept and decision.kept == decision.consumed and not decision.own:
+            own, ancestor = set[bytes](), decision.kept
+            while ancestor not in own:
+                own.add(ancestor)
+                ancestor = parents.get(ancestor, ancestor)
+            disputed.update(record.hash for record in unposted if record.hash not in own)
+    own_writes = {record for signed in account.decisions for record in signed.body.own}
+    for record in sorted(unposted, key=lambda record: record.seq) if disputed else ():
+        if record_before(record, known).hash in disputed and record.hash not in own_writes:
             disputed.add(record.hash)
     return disputed
 

@@ -7,8 +7,8 @@ double-spent and is blocked. Once the reader is revoked, these rules apply to it
 2. A branch of a double spend that starts with such a tap is invalid: it neither debits nor blocks the wristband. Its
    bar is paid from the suspense account.
 3. Such a tap does not make a reader decline the wristband as rolled back or cloned.
-4. From rules version 4, a branch stays valid if it was decided to be the guest's, or if it may exceed the offline
-   ceiling. Otherwise losing a reader would give a clone's owner the whole balance a second time.
+4. From rules version 4, a branch stays valid if it was decided to be the guest's, has a till's tap, or may exceed the
+   offline ceiling. Otherwise losing a device would cancel a guest's top-up, or give a clone the balance a second time.
 
 The rules are applied once, to the otherwise valid taps, so the order of arrival does not matter.
 """
@@ -22,6 +22,7 @@ from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import WristbandAccount, exclude_transactions, index_by_record_read, walk_branch
 from mesh.views.wristbands.history import ReadRecords
 
+_AT_BARS = frozenset({int(Operation.SALE), int(Operation.VOID)})
 _REISSUES = frozenset({int(Operation.REISSUE), MOVED_AWAY, CORRECTED})
 
 
@@ -53,8 +54,8 @@ def exclude_uncorroborated(
 
 
 def is_vouched_for(guest_records: Collection[bytes], read: ReadRecords, branch: Sequence[Transaction]) -> bool:
-    """Apply rule 4. Only a payout, or a renewal of the limits between two taps, takes a reader beyond the ceiling."""
-    if any(tap.written in guest_records or tap.operation == Operation.PAYOUT for tap in branch):
+    """Apply rule 4. Sales exceed the ceiling only if the limits were renewed between them."""
+    if any(tap.written in guest_records or (tap.is_posted and tap.operation not in _AT_BARS) for tap in branch):
         return True
     taps = [read(tap) for tap in branch if tap.is_posted]
     return len({tap.allowance_seq for tap in taps}) > 1

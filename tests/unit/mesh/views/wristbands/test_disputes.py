@@ -269,6 +269,8 @@ def test_blocked_duplicate_of_a_reissue_releases_what_was_not_spent(scene):
     duplicate.top_up(scene.till_b, 2000)
     duplicate.sell(scene.till_b, 500)
     assert scene.movable() == 0
+    with pytest.raises(CannotResolve, match="Unblock one"):
+        scene.resolve(keep="Till")
     scene.resolve(UNBLOCK, keep="Till")
     assert scene.movable() == 1500
     after = record_after_reissue(scene.guest.sealed[:RECORD_BYTES])
@@ -376,3 +378,20 @@ def test_void_of_a_disputed_sale_does_not_block_the_guest_again(scene):
     scene.decide(UNBLOCK, scene.own)
     scene.copy.void(scene.bar_b, scene.stolen)
     assert scene.replica().accepts(scene.band) and not scene.replica().accepts(scene.copy)
+
+
+def test_revoking_a_till_keeps_the_guests_top_up_and_the_clone_blocked(scene):
+    copy = scene.guest.clone()
+    scene.guest.top_up(scene.till_b, 5000)
+    copy.sell(scene.bar_b, 3000)
+    scene.revoke(scene.till_b)
+    assert scene.balance() == 12000 and not scene.replica().accepts(copy)
+
+
+def test_reissue_after_a_finder_withholds_only_the_guests_own_missing_purchase(scene):
+    copy = scene.guest.clone()
+    copy.sell(scene.lost, 4000)
+    own = scene.guest.sell(scene.lost, 300)
+    scene.guest.sell(scene.bar_a, 500)
+    scene.resolve(first=scene.guest.sell(scene.bar_b, 2000))
+    assert scene.movable((copy.sealed, BARS[1]), (own.written, BARS[1])) == 9200
