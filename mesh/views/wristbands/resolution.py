@@ -106,7 +106,7 @@ def _write_off(
     decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
     if previous is not None and (has_paid or (case.is_replaced and _overdraws(case, decision))):
         seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
-        return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen)
+        return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
     return decision
 
 
