@@ -25,9 +25,7 @@ def find_open_approvals(views: DeviceViews, number: str | None = None) -> list[O
     if number is None:
         approvals = views.approvals.all_open()
     else:
-        reserving = {approval.card for approval in views.approvals.all_open()}
-        is_known = any(card.hex().startswith(number.replace("-", "").lower()) for card in reserving)
-        approvals = views.approvals.open(find_wristband(number, reserving)) if is_known else []
+        approvals = views.approvals.open(find_wristband(number, views.cards.cards()))
     return [OpenApproval(approval, _device_name(views, approval)) for approval in approvals]
 
 
