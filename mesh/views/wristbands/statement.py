@@ -117,6 +117,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
     known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
     account = cards.account(card)
     disputed = _disputed_records(account, [known[data] for data in signers.keys() - trusted], known.values())
+    disputes_all = disputes_missing_writes(account)
     provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
     for data in sorted(signers.keys() - trusted):
         gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
@@ -125,7 +126,7 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
             continue
         fall = balance_fall(known[data], known.values())
         is_signed_credit = writer is not None and fall < 0
-        if known[data].hash in disputed or (disputes_missing_writes(account) and not is_signed_credit):
+        if known[data].hash in disputed or (disputes_all and not is_signed_credit):
             forgiven += max(0, fall)
         elif is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
             missing.append(MissingWrite(data, gap, is_untrusted=data in logged))
