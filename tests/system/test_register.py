@@ -141,7 +141,8 @@ def test_card_is_charged_once_when_the_terminal_disconnects(register: Reader) ->
             pass
         register.program.kill()
         register.start("--card-terminal", f"127.0.0.1:{port}", nfc=False)
-        assert register.request("wristband")["notice"] == "ask_terminal", "the power went: it is still not known"
+        assert register.program.until("amber")["notice"] == "ask_terminal", "the power went: it is still not known"
+        assert register.request("card")["notice"] == "ask_terminal", "no payment starts until staff have answered"
         assert terminal.request("taken", "taken")["amounts_minor"] == [435, 850]
         assert register.request("charged", "paid")["amount_minor"] == 850
         assert terminal.request("taken", "taken")["amounts_minor"] == [435, 850], "and it was not asked again"
