@@ -94,11 +94,6 @@ components:
       headers:
         WWW-Authenticate: {required: true, schema: {type: string, const: Bearer}}
       content: *error
-    Overloaded:
-      description: Too many requests are in progress. This one was not processed, so send it again.
-      headers:
-        Retry-After: {required: true, schema: {type: integer}}
-      content: *error
     InvalidId:
       description: The id is invalid.
       content: *error
