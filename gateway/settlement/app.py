@@ -19,6 +19,7 @@ from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.metrics import SettlementMetrics
 from gateway.settlement.opening import locate_ledger
+from gateway.settlement.report_process import LedgerReporter
 from gateway.settlement.rows import LedgerUnavailable
 from gateway.settlement.server import listen, require_settlement, serve
 from gateway.settlement.service import SettlementService, UploadSummary
@@ -136,6 +137,7 @@ class _Process:
             identity.certificate,
             identity.signer,
             marks=fiscal_acks,
+            ledger_report=LedgerReporter(identity.directory).report,
             on_upload=self._on_upload,
             check_lease=held.check_lease,
         )

@@ -16,6 +16,7 @@ from typing import Final, NoReturn
 
 import trio
 
+from gateway.settlement.child_process import ChildFailed, run_module
 from gateway.settlement.holdings import LedgerHoldings
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -104,20 +105,11 @@ async def keep_checkpoint(
     while True:
         if (entries := await count_entries()) - covered >= SERVICE_LAG_ENTRIES:
             covered = entries
-            if failure := await _refresh_in_child(directory):
-                report(f"{VIEWS_FILE} was not updated ({failure}). No sale is affected, but 'tapmesh night' is slower")
+            try:
+                await run_module(__name__, directory)  # A checkpoint survives the child's termination.
+            except ChildFailed as error:
+                report(f"{VIEWS_FILE} was not updated ({error}). No sale is affected, but 'tapmesh night' is slower")
         await trio.sleep(_POLL_S)
-
-
-async def _refresh_in_child(directory: Path) -> str | None:
-    command = [sys.executable, "-P", "-m", __name__, str(directory)]
-    try:
-        # Its own session keeps Ctrl-C from it. Cancellation terminates it, which a checkpoint survives.
-        child = await trio.run_process(command, capture_stderr=True, check=False, start_new_session=True)
-    except OSError as error:
-        return str(error)
-    last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-    return (last_line or f"exit code {child.returncode}") if child.returncode else None
 
 
 def _main(directory: Path) -> None:

@@ -177,7 +177,8 @@ def suspect_device_warning(device: ImplicatedDevice) -> str:
 
 def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
     """Return the service's name, epoch, newest supported rules version and counts."""
-    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **ledger_counts(ledger.totals())}
+    counts = ledger_counts(ledger.totals(scan=False))
+    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **counts}
 
 
 def ledger_counts(totals: LedgerTotals) -> dict[str, int]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import resource
 from collections import defaultdict, deque
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -143,8 +143,10 @@ async def _serve_requests(
     async def handle(request: Request) -> Response:
         if peer.roles & FORWARDING_ROLES and peer.serial not in service.revoked:
             contacts.record(peer.serial)
+        # The report does not use the ledger's thread, and must not hold a turn that an upload is waiting for.
+        turn = nullcontext() if request.path == "/v1/ledger" else admission.turn(peer.serial)
         try:
-            async with admission.turn(peer.serial):
+            async with turn:
                 return await service.handle(request, peer)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, str(error))

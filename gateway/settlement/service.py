@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from types import MappingProxyType
@@ -29,9 +29,10 @@ import trio
 
 from gateway import settlement_api as api
 from gateway.settlement.authorisation import CheckRow
+from gateway.settlement.child_process import ChildFailed
 from gateway.settlement.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.fiscal_marks import FiscalAckStore
-from gateway.settlement.report import ledger_report, status_report
+from gateway.settlement.report import status_report
 from gateway.settlement.results import HeadState, UnverifiedEntries
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.stock import ShopOrderRequest
@@ -80,15 +81,18 @@ class SettlementService:
         signer: StatementSigner,
         *,
         marks: FiscalAckStore | None = None,
+        ledger_report: Callable[[], Awaitable[bytes]] | None = None,
         on_upload: Callable[[UploadSummary], None] = lambda summary: None,
         check_lease: Callable[[], None] = lambda: None,
     ) -> None:
         """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit.
 
         `check_lease` raises if another process may be the ledger's writer, which would make this one's answers stale.
+        `ledger_report` returns the body of ``GET /v1/ledger``, without using `ledger`.
         """
         self._check_lease = check_lease
         self._fiscal_acks = marks
+        self._ledger_report = ledger_report
         self._ledger = ledger
         self._certificate = certificate
         self._signer = signer
@@ -251,9 +255,16 @@ class SettlementService:
         return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
     async def _report(self, path: str) -> Response:
-        if path == "/v1/ledger":
-            return _json_response(await self._in_thread(lambda: ledger_report(self._ledger)))
-        return _json_response(await self._in_thread(lambda: status_report(self._ledger, self._certificate.name)))
+        if path == "/v1/status":
+            return _json_response(await self._in_thread(lambda: status_report(self._ledger, self._certificate.name)))
+        if self._ledger_report is None:
+            return error_response(HTTPStatus.NOT_FOUND, f"unknown path {path}")
+        try:
+            return Response(HTTPStatus.OK, JSON, await self._ledger_report())
+        except ChildFailed as error:
+            return error_response(
+                HTTPStatus.SERVICE_UNAVAILABLE, f"the report failed, and nothing was changed: {error}"
+            )
 
     def _sign(self, states: Sequence[HeadState]) -> tuple[bytes, ...]:
         return tuple(

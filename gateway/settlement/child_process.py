@@ -1,0 +1,30 @@
+"""Child processes for long reads of the ledger. Unlike threads, they do not compete with uploads for the GIL."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import trio
+
+from mesh.errors import LocalError
+
+
+class ChildFailed(LocalError):
+    """A child process could not start, or ended with an error."""
+
+
+async def run_module(module: str, directory: Path) -> bytes:
+    """Run a module with a service's directory as its argument, and return its output. Cancellation terminates it."""
+    command = [sys.executable, "-P", "-m", module, str(directory)]
+    try:
+        # Its own session keeps Ctrl-C from it.
+        child = await trio.run_process(
+            command, capture_stdout=True, capture_stderr=True, check=False, start_new_session=True
+        )
+    except OSError as error:
+        raise ChildFailed(str(error)) from error
+    if child.returncode:
+        last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise ChildFailed(last_line or f"exit code {child.returncode}")
+    return child.stdout
