@@ -110,7 +110,7 @@ components:
 
   headers:
     RetryAfter:
-      description: Seconds or an HTTP date. The device honours up to 15 minutes.
+      description: Seconds or an HTTP date. With any status other than 2xx, the device sends nothing for that long, up to 15 minutes.
       schema: {type: string}
 
   responses:

@@ -3,7 +3,7 @@
 | Response | Next step |
 |---|---|
 | 2xx | advance the cursor; nothing else does |
-| no connection, 429, `Retry-After` | repeat after 1 s, doubling up to 5 min, or when the backend asks |
+| no connection, 429, 5xx with `Retry-After` | repeat after 1 s, doubling up to 5 min, or when the backend asks |
 | 5xx, dropped connection | repeat likewise, the fourth time with a new nonce; then send a control request |
 | timeout, 413, another 4xx | halve the batch; at one event, send a control request |
 | 401 | sign with the backend's time and repeat; report it if that fails too |
@@ -29,8 +29,6 @@ _QUICK_S: Final = 10.0
 """Only batches quicker than this grow, so that a slow link does not keep running into timeouts."""
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 300.0
-RETRY_AFTER_S_MAX: Final = 900.0
-"""The longest pause that a backend may ask for."""
 FAILURES_PER_NONCE: Final = 3
 """Failures after which a batch's bytes change: some receivers replay their first response to identical requests."""
 DEAD_LETTER_S: Final = 10.0
@@ -187,7 +185,7 @@ class DeliveryPolicy:
                 self._events_max = self.batch_size
         elif self._suspect_failures > FAILURES_PER_NONCE:
             return DeliveryStep.CONTROL
-        if not is_narrowing or response.kind is DeliveryStatus.TIMED_OUT:
+        if not is_narrowing or response.pause_s or response.kind is DeliveryStatus.TIMED_OUT:
             self._back_off(response)
         return DeliveryStep.RETRY
 
@@ -204,7 +202,7 @@ class DeliveryPolicy:
         if response.kind is DeliveryStatus.FAILED and self._failures % FAILURES_PER_NONCE == 0:
             self.nonce += 1
         longest = min(RETRY_S_MAX, RETRY_S * 2.0 ** min(self._failures - 1, 16))
-        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(response.pause_s, RETRY_AFTER_S_MAX))
+        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), response.pause_s)
 
     def adopt_clock(self, response: BackendResponse) -> bool:
         """After a 401, sign with the backend's time. Return whether that is worth an immediate retry.
@@ -234,7 +232,7 @@ class DeadLetterSchedule:
             self._pause_s = DEAD_LETTER_S
         else:
             share_s = _DEAD_LETTER_PAUSE_FACTOR * (now_s - started_s)
-            self.due_s = now_s + max(RETRY_S, share_s, min(response.pause_s, RETRY_AFTER_S_MAX))
+            self.due_s = now_s + max(RETRY_S, share_s, response.pause_s)
 
     def finish_pass(self, now_s: float) -> None:
         """Schedule the next pass. The pause grows only while the list is not empty."""

@@ -6,7 +6,6 @@ import json
 from codecs import BOM_UTF8
 from collections.abc import Sequence
 from dataclasses import replace
-from email.utils import parsedate_to_datetime
 from hashlib import sha256
 from http import HTTPStatus
 from pathlib import Path
@@ -19,9 +18,9 @@ from gateway.backends.secret import read_secrets, signature_header
 from gateway.upstreams.addresses import WebAddress
 from gateway.upstreams.http_client import HttpClient
 from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from gateway.upstreams.webhook_auth import WebhookAuth
 from mesh.errors import LocalError
-from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.redaction import redact, redact_address
 from mesh.views.config.document import VenueConfig
 from mesh.web.http import JSON, Request, Response
@@ -29,6 +28,8 @@ from mesh.web.http import JSON, Request, Response
 VERSION: Final = 1
 _EXCERPT_CHARS: Final = 200
 """The maximum length of an error response quoted to the operator."""
+_RESPONSE_BYTES_MAX: Final = 64 * 1024
+"""The status decides the outcome, so the rest of a longer response is not read."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
 _KEPT: Final = "Everything stays queued here"
 
@@ -42,7 +43,9 @@ class WebhookBackend:
     def __init__(self, address: WebAddress, directory: Path) -> None:
         self._address = address
         self._directory = directory
-        self._http = HttpClient(address.endpoint, address.tls_context(), body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
+        self._http = HttpClient(
+            address.endpoint, address.tls_context(), body_bytes_max=_RESPONSE_BYTES_MAX, truncates=True
+        )
 
     async def deliver(
         self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
@@ -74,7 +77,7 @@ class WebhookBackend:
         if not events and response.status in _INVALID:
             # The receiver is up, and its schema requires at least one event.
             return BackendResponse(DeliveryStatus.ACCEPTED)
-        return self._classify_response(response, secrets)
+        return self._classify_response(response, secrets, clock_s)
 
     async def close(self) -> None:
         await self._http.close()
@@ -88,7 +91,7 @@ class WebhookBackend:
         # The server may have closed the idle connection just then. Retry on a new one without reporting an error.
         return await self._http.send(request)
 
-    def _classify_response(self, response: Response, secrets: Sequence[str]) -> BackendResponse:
+    def _classify_response(self, response: Response, secrets: Sequence[str], clock_s: float) -> BackendResponse:
         kind = classify_status(response.status)
         if kind is DeliveryStatus.ACCEPTED:
             return BackendResponse(kind, is_html=_is_html(response))
@@ -98,9 +101,10 @@ class WebhookBackend:
         excerpt = f" ({excerpt})" if excerpt.isprintable() and excerpt and not excerpt.startswith("<") else ""
         explanation = _explain(kind, response, self._address.auth)
         message = f"{self._address} answers {response.status}{excerpt}: {explanation}. {_KEPT}"
-        pause_s = _retry_after_s(response)
-        is_outage = kind is DeliveryStatus.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
-        return BackendResponse(kind, message, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
+        pause_s = retry_after_s(response, clock_s)
+        is_busy = pause_s is not None or response.status == HTTPStatus.TOO_MANY_REQUESTS
+        server_s = parse_http_date(response.headers.get("date", ""))
+        return BackendResponse(kind, message, pause_s or 0.0, server_s, kind is DeliveryStatus.FAILED and is_busy)
 
 
 def encode_events(config: VenueConfig, events: Sequence[AnyEvent], nonce: int = 0) -> bytes:
@@ -149,19 +153,3 @@ def _explain_unauthorised(response: Response, auth: WebhookAuth) -> str:
     if response.headers.get("www-authenticate", "").lower().startswith(("basic", "bearer")):
         return "it asks for credentials. Add USER:PASSWORD@ or #token_file=PATH to the address (docs/BACKENDS.md)"
     return f"it does not accept our signature. Give it {secret}"
-
-
-def _retry_after_s(response: Response) -> float:
-    """Parse `Retry-After` as seconds or as an HTTP date. Return 0 if it is absent or invalid."""
-    text = response.headers.get("retry-after", "")
-    if text.isascii() and text.isdigit():
-        return float(text[:9])
-    until, now = _parse_http_date(text), _parse_http_date(response.headers.get("date", ""))
-    return 0.0 if until is None or now is None else max(0.0, until - now)
-
-
-def _parse_http_date(date: str) -> float | None:
-    try:
-        return parsedate_to_datetime(date).timestamp()
-    except (ValueError, OverflowError):
-        return None

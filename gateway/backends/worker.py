@@ -16,7 +16,6 @@ from typing import Final, Protocol, TypeVar
 import trio
 
 from gateway.backends.delivery import (
-    RETRY_AFTER_S_MAX,
     BackendResponse,
     DeadLetterSchedule,
     DeliveryPolicy,
@@ -69,12 +68,14 @@ class Backend(Protocol):
     async def close(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SharedEndpoint:
     """The outbox keys of the workers that deliver to one address, and the lock that makes them take turns."""
 
     keys: tuple[str, ...]
     turn: trio.Lock
+    paused_until: float = float("-inf")
+    """The end of the pause that the backend asked for. It applies to every request of every worker."""
 
 
 class DeliveryWorker:
@@ -223,7 +224,7 @@ class DeliveryWorker:
         if had_failed and self.reached:
             self._notify(BackendRecovered())
         self._report_error(response.message)
-        self._probe_due = trio.current_time() + max(self._backend.probe_s, min(response.pause_s, RETRY_AFTER_S_MAX))
+        self._probe_due = trio.current_time() + max(self._backend.probe_s, response.pause_s)
 
     async def _retry_dead_letter(self) -> bool:
         """Retry the next dead letter, and return whether it was delivered."""
@@ -245,7 +246,11 @@ class DeliveryWorker:
         nonce = self._policy.unique_nonce() if nonce is None else nonce
         checkpoint = await self._checkpoint() if self._backend.keeps_cursor else ""
         async with self._endpoint.turn:
+            await trio.sleep_until(self._endpoint.paused_until)
             response = await self._backend.deliver(page.document, page.events, nonce, self._policy.clock_s, checkpoint)
+            if response.pause_s:
+                self._endpoint.paused_until = trio.current_time() + response.pause_s
+                self._report_error(response.message)
         if response.kind is DeliveryStatus.ROLLED_BACK:
             self._unacknowledged = self._control = None
             await self._use_outbox(lambda outbox: outbox.roll_back(self._key, response.checkpoint))

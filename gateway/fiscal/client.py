@@ -10,7 +10,6 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from email.utils import parsedate_to_datetime
 from typing import Final, Protocol
 from urllib.parse import urlsplit
 from uuid import uuid4
@@ -23,6 +22,7 @@ from gateway.upstreams.addresses import WebAddress, is_loopback
 from gateway.upstreams.http_client import HttpClient
 from gateway.upstreams.http_errors import RequestFailed
 from gateway.upstreams.proxy import DEFAULT_PORTS
+from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.errors import LocalError
 from mesh.redaction import redact_address
 from mesh.web.http import JSON, Request, Response
@@ -35,7 +35,6 @@ TOKEN_MARGIN_S: Final = 60.0
 """Tokens are renewed this long before they expire."""
 BACKOFF_S_MAX: Final = 60.0
 """Longest pause after a 429 or 503 response without `Retry-After`."""
-RETRY_AFTER_S_MAX: Final = 900.0
 _MESSAGE_CHARS_MAX: Final = 300
 
 
@@ -111,7 +110,8 @@ class HttpsTransport:
 class ApiThrottle:
     """Backoff and clock offset, shared by all clients.
 
-    A 429 or 503 response pauses every client. The API rejects records dated in its future, so its clock is tracked too.
+    A 429 or 503 response pauses every client, as does any error with `Retry-After`. The API rejects records dated in
+    its future, so its clock is tracked too.
     """
 
     def __init__(self, jitter: Callable[[float, float], float], now_ms: Callable[[], int]) -> None:
@@ -121,7 +121,10 @@ class ApiThrottle:
         self._failures = 0
 
     async def wait(self) -> None:
-        await trio.sleep_until(self._until)
+        until = None
+        while until != self._until:  # Another client's response may extend the pause.
+            until = self._until
+            await trio.sleep_until(until)
 
     def now_ms(self) -> int:
         """Return Unix time by the API's clock, or by the local clock before the first response."""
@@ -130,16 +133,12 @@ class ApiThrottle:
     def observe(self, response: Answer) -> None:
         if response.at_ms is not None and response.is_success:
             self._clock_offset_ms = response.at_ms - self._now_ms()
-        if response.status not in {429, 503}:
+        if response.status not in {429, 503} and not response.retry_after_s:
             self._failures = 0
             return
         # Jitter spreads out the retries.
         backoff_s = min(BACKOFF_S_MAX, 2.0 ** min(self._failures, 16)) * self._jitter(0.5, 1.0)
-        pause = (
-            min(response.retry_after_s, RETRY_AFTER_S_MAX) + self._jitter(0.0, 0.5)
-            if response.retry_after_s
-            else backoff_s
-        )
+        pause = response.retry_after_s + self._jitter(0.0, 0.5) if response.retry_after_s else backoff_s
         self._failures += 1
         self._until = max(self._until, trio.current_time() + pause)
 
@@ -162,7 +161,7 @@ class TokenCache:
             content = {"type": "API_KEY", "key": self._key.key, "secret": self._key.secret}
             key = {"X-Idempotency-Key": str(uuid4())}
             request = _build_request("POST", "/tokens", canonical_json({"content": content}), key)
-            response = _parse_response(await self._transport.send(request))
+            response = _parse_response(await self._transport.send(request), self._throttle.now_ms())
             if isinstance(response, RequestFailure):
                 return response
             self._throttle.observe(response)
@@ -216,7 +215,8 @@ class FiscalClient:
             return RequestFailure(bearer.message, may_have_arrived=False)
         await self._throttle.wait()
         all_headers = {**headers, "Authorization": f"Bearer {bearer}"}
-        response = _parse_response(await self._transport.send(_build_request(method, path, body, all_headers)))
+        request = _build_request(method, path, body, all_headers)
+        response = _parse_response(await self._transport.send(request), self._throttle.now_ms())
         if isinstance(response, Answer):
             self._throttle.observe(response)
             if response.status == 401:
@@ -237,21 +237,16 @@ def _build_request(method: str, path: str, body: bytes, headers: Mapping[str, st
     return Request(method, path, {}, body, {**common, **lowered})
 
 
-def _parse_response(response: Response | RequestFailure) -> Answer | RequestFailure:
+def _parse_response(response: Response | RequestFailure, now_ms: int) -> Answer | RequestFailure:
     if isinstance(response, RequestFailure):
         return response
     try:
         body = json.loads(response.body)
     except (ValueError, RecursionError):
         body = None
-    retry_after = response.headers.get("retry-after", "")
-    pause_s = float(retry_after[:9]) if retry_after.isascii() and retry_after.isdigit() else 0.0
     trace, date = (response.headers.get(name, "")[:100] for name in ("x-trace-identifier", "date"))
-    try:
-        at_ms = int(parsedate_to_datetime(date).timestamp() * 1000)
-    except (ValueError, OverflowError):
-        at_ms = None
-    return Answer(response.status, body, trace, pause_s, at_ms)
+    pause_s, at_s = retry_after_s(response, now_ms / 1000), parse_http_date(date)
+    return Answer(response.status, body, trace, pause_s or 0.0, None if at_s is None else int(at_s * 1000))
 
 
 class BadApiAddress(LocalError):

@@ -42,7 +42,8 @@ class HttpClient:
     Args:
         server: The host and port. A host name is also sent as the TLS server name (SNI).
         tls: The TLS settings, or None for plain HTTP.
-        body_bytes_max: The largest response body accepted.
+        body_bytes_max: The largest response body accepted. The body of a longer error response is truncated.
+        truncates: If True, the body of a longer success response is truncated too.
         check_server: Called before every request with the server's certificate (DER), and raises to send nothing.
         reconnects: If False, a request fails if the server has closed the previous connection; the next one connects.
     """
@@ -53,12 +54,14 @@ class HttpClient:
         tls: ssl.SSLContext | None,
         *,
         body_bytes_max: int,
+        truncates: bool = False,
         check_server: Callable[[bytes], None] | None = None,
         reconnects: bool = True,
     ) -> None:
         self._server = server
         self._tls = tls
         self._body_bytes_max = body_bytes_max
+        self._truncates = truncates
         self._check_server = check_server
         self._reconnects = reconnects
         self._proxy: Proxy | None = None
@@ -126,7 +129,8 @@ class HttpClient:
         extensions = {"trace": exchange.trace, "target": request.path.encode()}  # The target is sent verbatim.
         prepared = httpx2.Request(request.method, url, headers=headers, stream=exchange, extensions=extensions)
         async with aclosing(await self._transport.handle_async_request(prepared)) as response:
-            body = await exchange.read_body(response, self._body_bytes_max)
+            truncate = self._truncates or not response.is_success
+            body = await exchange.read_body(response, self._body_bytes_max, truncate=truncate)
         received = dict(response.headers.items())
         return Response(response.status_code, received.get("content-type", ""), body, headers=received)
 
@@ -232,22 +236,18 @@ class _Exchange(httpx2.AsyncByteStream):
             await self._socket.wait_writable()
         return ready[0][1] != select.POLLOUT
 
-    async def read_body(self, response: httpx2.Response, bytes_max: int) -> bytes:
+    async def read_body(self, response: httpx2.Response, bytes_max: int, *, truncate: bool) -> bytes:
         """Read the body as it was sent, so that a compressed one cannot expand past the limit."""
         body, announced = bytearray(), int(response.headers.get("content-length", 0))
-        if announced <= bytes_max:
+        if truncate or announced <= bytes_max:
             assert isinstance(response.stream, httpx2.AsyncByteStream)
-            async for data in response.stream:
-                extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
-                body += data
-                if len(body) > bytes_max:
-                    self.problem = _too_large(bytes_max)
-                    self.scope.cancel()  # Unlike `break`, this unwinds httpcore's generators.
-        if max(announced, len(body)) > bytes_max:
-            self.problem = _too_large(bytes_max)
+            with trio.CancelScope() as reading:
+                async for data in response.stream:
+                    extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
+                    body += data
+                    if len(body) > bytes_max:
+                        reading.cancel()  # Unlike `break`, this unwinds httpcore's generators.
+        if max(announced, len(body)) > bytes_max and not truncate:
+            self.problem = f"the response exceeds the limit of {bytes_max} bytes"
             raise httpx2.ReadError(self.problem)
-        return bytes(body)
-
-
-def _too_large(bytes_max: int) -> str:
-    return f"the response exceeds the limit of {bytes_max} bytes"
+        return bytes(body[:bytes_max])

@@ -7,13 +7,17 @@ from __future__ import annotations
 
 import json
 import ssl
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
+import trio
+
 from gateway import settlement_api
 from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.retry_after import retry_after_s
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
@@ -66,7 +70,8 @@ def parse_upstream(url: str) -> SettlementAddress:
 class SettlementClient:
     """A client for one request at a time. After a connection error, the next request reconnects.
 
-    A lost connection always causes an error, even between requests: the next one may lead to a restored ledger.
+    A lost connection always causes an error, even between requests: the next one may lead to a restored ledger. After
+    a response with `Retry-After`, the next request waits for that long.
 
     Requests raise `UpstreamUnavailable`, `UpstreamRefused`, `NotSettlementService` or another `PeerError`. A `since`
     argument is 0, or the `next_since` of the previous page.
@@ -98,6 +103,7 @@ class SettlementClient:
         from gateway.upstreams.http_client import HttpClient  # noqa: PLC0415  (parsing addresses needs no httpx2)
 
         self._address = address
+        self._paused_until = float("-inf")
         self._http = HttpClient(
             Endpoint(address.host, address.port),
             self._context,
@@ -165,8 +171,10 @@ class SettlementClient:
         return self._raise_for_status(await self._exchange(method, target, body))
 
     async def _exchange(self, method: str, target: str, body: bytes) -> Response:
+        request = Request(method, target, {}, body, {"content-type": CBOR} if body else {})
+        await trio.sleep_until(self._paused_until)
         try:
-            return await self._http.send(Request(method, target, {}, body, {"content-type": CBOR} if body else {}))
+            response = await self._http.send(request)
         except RequestFailed as error:
             if isinstance(error.tls_error, ssl.SSLCertVerificationError):
                 raise HandshakeRefused(
@@ -178,6 +186,9 @@ class SettlementClient:
                 f"the settlement service at {self.address} cannot be reached: {error}. Every sale stays here and on "
                 "the readers; forwarding resumes automatically"
             ) from error
+        if pause_s := retry_after_s(response, time.time()):
+            self._paused_until = trio.current_time() + pause_s
+        return response
 
     def _raise_for_status(self, response: Response) -> Response:
         if response.status == HTTPStatus.OK:

@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from gateway.settlement import report_process
+from gateway.settlement.app import ServiceEvents, run_settlement
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import (
     NotSettlementService,
@@ -33,7 +35,7 @@ from mesh.web.http import Response
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.programs import Line, Program, run, run_ok, unwrap
 from tests.system.commands import GATEWAY, NODE, SETTLEMENT
-from tests.system.deployment import ledger_report, start_settlement
+from tests.system.deployment import ledger_report, start_settlement, use_database
 from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue
 
 
@@ -139,6 +141,59 @@ async def test_malformed_report_raises_upstream_refused(
     monkeypatch.setattr(client, "_request", answers)
     with pytest.raises(UpstreamRefused, match="did not return a JSON object"):
         await client.report("/v1/status")
+
+
+async def test_client_waits_as_long_as_the_service_asks(world, mock_clock, monkeypatch):
+    mock_clock.autojump_threshold, times = 0, []
+
+    async def send(*_):
+        times.append(trio.current_time())
+        return Response(HTTPStatus.SERVICE_UNAVAILABLE, "", b"", headers={"retry-after": "40"})
+
+    monkeypatch.setattr("gateway.upstreams.http_client.HttpClient.send", send)
+    client = world.client("gateway", "https://127.0.0.1:9")
+    for _ in range(2):
+        with pytest.raises(UpstreamRefused, match="503"):
+            await client.heads()
+    assert times[1] - times[0] == 40
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def home(world, request):
+    """The service's directory, with each kind of ledger."""
+    if request.param == "postgresql":
+        use_database(world.directory / "settlement", request.getfixturevalue("database_address"))
+    return world.directory / "settlement"
+
+
+@pytest.mark.full
+async def test_no_upload_waits_for_a_report(world, home, monkeypatch):
+    requested, uploaded, run_module = trio.Event(), trio.Event(), report_process.run_module
+
+    async def run_after_the_upload(*arguments):
+        requested.set()
+        await uploaded.wait()
+        return await run_module(*arguments)
+
+    async def upload(address):
+        await requested.wait()
+        async with connected(world, "gateway", address) as client:
+            await send_all(client, runs_of(night(world.venue)), 2)
+        uploaded.set()
+
+    monkeypatch.setattr(report_process, "run_module", run_after_the_upload)
+    activated, ports = trio.open_memory_channel(1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_settlement, home, "127.0.0.1", 0, ServiceEvents(on_active=activated.send_nowait))
+        address = f"https://127.0.0.1:{await ports.receive()}"
+        nursery.start_soon(upload, address)
+        async with connected(world, "gateway", address) as client:
+            assert (await client.report("/v1/ledger"))["sales_minor"] == 6650
+            (home / "device.toml").write_text("not TOML", encoding="utf-8")
+            with pytest.raises(UpstreamRefused, match=r"503: the report failed.*not valid TOML"):
+                await client.report("/v1/ledger")
+            assert (await client.report("/v1/status"))["entries"] == 75
+        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.proves("M6")

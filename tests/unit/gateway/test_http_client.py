@@ -140,6 +140,20 @@ async def test_bad_response_is_explained(reply, reason):
             assert reason in error.reason and error.may_have_arrived and not error.timed_out
 
 
+@pytest.mark.parametrize(("status", "truncates"), [(200, True), (503, False)])
+@pytest.mark.parametrize(
+    "rest",
+    [b"content-length: 9000000000\r\n\r\n", b"\r\n", b"transfer-encoding: chunked\r\n\r\nffffff\r\n"],
+    ids=["announced", "endless", "chunked"],
+)
+async def test_status_of_an_oversized_response_is_returned(status, truncates, rest):
+    reply = b"HTTP/1.1 %d X\r\nretry-after: 7\r\n%s" % (status, rest) + bytes(300_000)
+    async with client_of(replying(reply), truncates=truncates) as client:
+        for _ in range(2):
+            response = await client.send(GET)
+            assert (response.status, response.headers["retry-after"], response.body) == (status, "7", bytes(1000))
+
+
 async def test_no_decompression_cookies_redirects_netrc_or_normalisation(tmp_path, monkeypatch):
     (tmp_path / ".netrc").write_text("default login ana password hunter2\n", encoding="utf-8")
     monkeypatch.setenv("HOME", str(tmp_path))

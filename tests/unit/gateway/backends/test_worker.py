@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import json
+import math
 import random
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -18,7 +19,7 @@ import pytest
 import trio
 
 from gateway.backends.cursors import rewind_cursors
-from gateway.backends.delivery import DEAD_LETTER_S_MAX, RETRY_AFTER_S_MAX, RETRY_S_MAX, DeliveryPolicy
+from gateway.backends.delivery import DEAD_LETTER_S_MAX, RETRY_S_MAX, DeliveryPolicy
 from gateway.backends.ledger_updater import SLICE_ENTRIES, LedgerUpdater, open_ledger_updater
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.notices import BackendNotice, BackendUnavailable, TapRefused, TapsDelivered
@@ -29,6 +30,7 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
 from gateway.upstreams.http_client import HttpClient
 from gateway.upstreams.http_errors import TIMED_OUT, RequestFailed
+from gateway.upstreams.retry_after import RETRY_AFTER_S_MAX
 from mesh.core.kinds import Role
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.test_reckoning import document
@@ -231,6 +233,26 @@ async def test_retry_after_is_honoured(tmp_path, after, pause_s):
     response = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
     async with open_rig(tmp_path, Shop([response])) as rig:
         assert await rig.worker.run_round() == pytest.approx(pause_s, abs=1.0)
+
+
+@pytest.mark.parametrize("status", [307, 401, 403, 413, 422, 429, 500, 503])
+async def test_no_request_is_sent_before_the_retry_after_date(tmp_path, mock_clock, monkeypatch, status):
+    """Rounds run without their pauses here, as after a `resend` or on the endpoint's other worker."""
+    times, deliver = [], WebhookBackend.deliver
+
+    async def timed(*arguments):
+        times.append(trio.current_time())
+        mock_clock.autojump_threshold = math.inf
+        return await deliver(*arguments)
+
+    monkeypatch.setattr(WebhookBackend, "deliver", timed)
+    response = (status, {"retry-after": formatdate(NOW_S + 60, usegmt=True)})
+    async with open_rig(tmp_path, Shop([response]), sales=6) as rig:
+        assert await rig.worker.run_round() == 60
+        assert str(status) in rig.worker.last_error
+        mock_clock.autojump_threshold = 0
+        await rig.until_delivered()
+    assert times[1] - times[0] == 60
 
 
 async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path):

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any
 
+import pytest
 import trio
 from trio.testing import MockClock
 
@@ -71,8 +72,10 @@ async def test_token_that_is_refused_is_renewed_once(mock_clock):
     assert [path for _, path in api.requests] == ["/tokens", "/records"] * 2
 
 
-async def test_rate_limit_pauses_all_systems(mock_clock):
-    api = Api([response(429, {}, retry_after="7")])
+@pytest.mark.parametrize("status", [403, 429, 500, 503])
+@pytest.mark.parametrize("after", ["7", "Thu, 01 Jan 1970 00:00:07 GMT"])
+async def test_rate_limit_pauses_all_systems(mock_clock, status, after):
+    api = Api([response(status, {}, retry_after=after)])
     one, other = clients(api, 2, mock_clock)
     await one.get("/records")
     began = trio.current_time()
