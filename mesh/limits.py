@@ -399,6 +399,16 @@ HEARTBEAT_BYTES_MAX: Final = 4096
 HEARTBEAT_CONTACTS_MAX: Final = 64
 """Ended links and phone visits in one heartbeat, and remembered for one log. The newest are kept."""
 HEARTBEAT_INTERVAL_S_MAX: Final = 6 * 3600
+CLOCK_READINGS_MAX: Final = 64
+COURIER_INTERVAL_MINUTES_MAX: Final = 24 * 60
+
+# --- Device health (protocol; docs/spec/health.md) -----------------------------------------------------------------
+HEALTH_FAULTS_MAX: Final = 32
+HEALTH_TEXT_BYTES_MAX: Final = 256
+DISK_LOW_BYTES: Final = 256 * 1024 * 1024
+"""With less free space, a device warns the operator."""
+DISK_FULL_BYTES: Final = 64 * 1024 * 1024
+"""With less, a reader takes no orders. It is room for about 250,000 taps, which keep arriving from peers."""
 
 # --- Delivery confirmations (protocol; docs/spec/updates.md) -------------------------------------------------------
 CONFIRMATION_DEVICES_MAX: Final = 15

@@ -11,7 +11,9 @@ from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.offline_limits import Caps
 from mesh.core.online_check import CheckResponse, CheckVerdict, sign_check_response
+from mesh.entries.clocks import ClockOffset, encode_clocks
 from mesh.entries.courier_pickup import Pickup, encode_pickup
+from mesh.entries.health import Fault, Health
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.entries.payment_methods import PaymentMethod
@@ -86,6 +88,8 @@ def telemetry_log():
     log = LogWriter(BARS[0], Lane.TELEMETRY, number=98)
     for turn in (1, 2, 3):
         contacts = (PastContact(ContactType.LOST, b"peer", turn), PastContact(ContactType.PHONE, bytes([turn]) * 8, 0))
+        log.append(Kind.HEALTH, Health(turn, "", (Fault("disk_low", turn),)).encode())
+        log.append(Kind.CLOCKS, encode_clocks([ClockOffset(b"peer", 60 * turn, 0)]))
         log.append(Kind.HEARTBEAT, Heartbeat(10 * turn, "north", contacts=contacts).encode())
         log.append(Kind.LATENCY, summarise_taps([TapTimes(bytes(16), {Measure.TOTAL: 1000 * turn})]).encode())
     return log
@@ -136,6 +140,7 @@ def observe(device):
         "fiscal": views.fiscal_marks.newest(BARS[0].certificate.serial),
         "carried": views.carried.carrying(views.receipts.covers),
         "phone visits": sorted(views.carried.visits()),
+        "health": views.health.of(BARS[0].certificate.serial),
         "heartbeats": {log.log_id: log for log in views.heartbeats.logs()},
         "tap durations": views.tap_durations.bins_by_device(),
         "bars": views.open_bars.open_bars(views.devices.all(), ()),

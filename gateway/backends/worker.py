@@ -116,6 +116,11 @@ class DeliveryWorker:
         return not self.last_error
 
     @property
+    def is_down(self) -> bool:
+        """True if the last attempt to deliver failed."""
+        return self.last_error not in {"", _NOT_CONTACTED}
+
+    @property
     def warning(self) -> str:
         """A problem that does not stop delivery, or ""."""
         return self._html_warning or self._backend_warning
@@ -126,10 +131,11 @@ class DeliveryWorker:
             if self._backend.keeps_cursor and not await self._checkpoint():
                 # Earlier versions kept no checkpoints, so what they delivered cannot be verified.
                 await self._use_outbox(lambda outbox: outbox.roll_back(self._key, ""))
+            await self._count_dead_letters()
             while True:
                 self._wake = trio.Event()
                 pause_s = await self.run_round()
-                self.dead_letter_count = await self._use_outbox(lambda outbox: outbox.count_dead_letters(self._key))
+                await self._count_dead_letters()
                 with trio.move_on_after(pause_s):
                     await self._wake.wait()
         finally:
@@ -215,7 +221,7 @@ class DeliveryWorker:
 
     async def _probe(self, empty: OutboxPage) -> None:
         """Check that an idle backend works and has lost nothing."""
-        had_failed = self.last_error not in {"", _NOT_CONTACTED}
+        had_failed = self.is_down
         response = await self._send(empty)
         if self._policy.adopt_clock(response):
             response = await self._send(empty)
@@ -269,6 +275,9 @@ class DeliveryWorker:
 
     async def _use_outbox(self, work: Callable[[BackendOutbox | SaleOutbox], _Result]) -> _Result:
         return await self._updater.use(lambda ledger: work(ledger.outbox_of(self._key)))
+
+    async def _count_dead_letters(self) -> None:
+        self.dead_letter_count = await self._use_outbox(lambda outbox: outbox.count_dead_letters(self._key))
 
     async def _checkpoint(self) -> str:
         return await self._use_outbox(lambda outbox: outbox.journal.latest(self._key))

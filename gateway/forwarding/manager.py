@@ -30,10 +30,12 @@ from gateway.upstreams.addresses import (
     BACKEND_ONLY_REMEDY,
     AnyAddress,
     BackendAddress,
+    WebAddress,
     is_backend_only,
 )
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import SELLING, Lane
+from mesh.entries.health import Fault, FaultCode, to_health_text
 from mesh.errors import StorageError, TapmeshError
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.rules_version import announce_rules_version
@@ -43,6 +45,7 @@ LEDGER_REOPEN_S: Final = 60.0
 """The delay before the local ledger is reopened after a storage error."""
 UpstreamNotice: TypeAlias = SenderNotice | BackendNotice
 Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
+_OPENING: Final = "the local ledger for backends is being opened"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +72,7 @@ class UpstreamManager:
         self._device = device
         self._backends = backends
         self._notify = notify
-        self._ledger_error = "the local ledger for backends is being opened"
+        self._ledger_error = _OPENING
         self.senders: dict[SettlementAddress, Sender] = {}
         self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
@@ -138,6 +141,18 @@ class UpstreamManager:
                 events = "taps and sales" if address.wants_sales else "taps"
                 text = f"{address} does not accept {count:,} of the {events}; they are kept and retried"
                 yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")
+
+    def faults(self) -> Iterator[Fault]:
+        """Yield the backends' faults. Every device gets them, so they name only the host: a path may be a secret."""
+        for address in self._backends:
+            name = to_health_text(address.authority) if isinstance(address, WebAddress) else "PostgreSQL"
+            workers = self._workers_of(address)
+            if any(worker.is_down for worker in workers) or (not workers and self._ledger_error != _OPENING):
+                yield Fault(FaultCode.BACKEND_DOWN, 0, name)
+            if any(worker.warning for worker in workers):
+                yield Fault(FaultCode.BACKEND_WARNING, 0, name)
+            if count := self.count_dead_letters(address):
+                yield Fault(FaultCode.DEAD_LETTERS, count, name)
 
     def _money_heads(self) -> list[LocalHead]:
         logs = DeviceLogs(self._device)
@@ -221,6 +236,7 @@ async def open_upstreams(
         if backends:
             nursery.start_soon(upstreams.run_backends)
             device.alerts.add_source(upstreams.alerts)
+            device.alerts.add_fault_source(upstreams.faults)
         if is_backend_only(addresses):
             notify(addresses[0], BackendWarning(f"{BACKEND_ONLY_PROBLEM}. To do: {BACKEND_ONLY_REMEDY}"))
         device.upstreams = upstreams.statuses

@@ -21,6 +21,7 @@ from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
 from mesh.device.upgrades import UpgradeTracker
+from mesh.entries.clocks import LEDGER
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.errors import PeerError, StorageError
 from mesh.ports import BatchSource, Chunk
@@ -145,7 +146,12 @@ async def open_sender(
 
 
 def _create_client(device: Device, upstream: SettlementAddress) -> SettlementClient:
-    return SettlementClient(device.identity, upstream, is_revoked=lambda serial: serial in device.trust.revocations)
+    return SettlementClient(
+        device.identity,
+        upstream,
+        is_revoked=lambda serial: serial in device.trust.revocations,
+        on_clock=lambda unix_ms: device.neighbours.clocks.on_device(LEDGER, unix_ms, trio.current_time()),
+    )
 
 
 async def _query_rules_version(

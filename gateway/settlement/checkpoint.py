@@ -24,7 +24,7 @@ from mesh.errors import StorageError, TapmeshError
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.night.holdings import Holdings
+from mesh.views.night.faults import StoredHoldings
 from mesh.views.tables import Tables
 
 VIEWS_FILE: Final = "settlement-views.db"
@@ -41,13 +41,13 @@ class _ServiceHoldings:
     """A ledger's logs, with the certificate that the ledger itself does not know."""
 
     def __init__(self, certificate: DeviceCertificate, logs: LedgerHoldings) -> None:
-        self.certificate = certificate
+        self.certificate, self.quotas = certificate, logs.quotas
         self.views, self.geneses, self.last_ms = logs.views, logs.geneses, logs.last_ms
         self.held_seq, self.settled_seq, self.batches = logs.held_seq, logs.settled_seq, logs.batches
 
 
 @contextmanager
-def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[Holdings]:
+def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[StoredHoldings]:
     """Read a snapshot of the ledger, which is not changed. The service may be running."""
     for may_refresh in (True, False):
         file = CheckpointFile(directory / VIEWS_FILE, read_only=True)

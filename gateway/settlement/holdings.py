@@ -14,6 +14,7 @@ from gateway.settlement.rows import EntryRange, LedgerDamaged, LedgerRows
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Lane
+from mesh.core.quota import Quotas
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX
@@ -30,8 +31,8 @@ _PREFETCHED_ENTRIES: Final = 32
 class LedgerHoldings:
     """Valid until the ledger changes. Call either :meth:`fold_closes` or :meth:`fold_all` before reading `views`."""
 
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, tables: Tables | None = None) -> None:
-        self._rows, self._logs = rows, logs
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, quotas: Quotas, tables: Tables | None = None) -> None:
+        self._rows, self._logs, self.quotas = rows, logs, quotas
         self.geneses = {log_id: log.genesis for log_id, log in logs.by_id.items()}
         self.views = DeviceViews(logs.root, tables=tables)
         self._folded: Table[list[tuple[int, bytes]]] = self.views.tables.open("folded ledger heads")

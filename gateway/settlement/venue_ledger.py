@@ -412,7 +412,7 @@ class VenueLedger:
 
     def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""
-        return LedgerHoldings(self._rows, self._logs, tables)
+        return LedgerHoldings(self._rows, self._logs, self.quotas, tables)
 
     def cases(self) -> LedgerCases:
         """Return the ledger as a source of double-spend cases."""

@@ -17,7 +17,7 @@ import trio
 
 from gateway import settlement_api
 from gateway.upstreams.http_errors import RequestFailed
-from gateway.upstreams.retry_after import retry_after_s
+from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
@@ -83,8 +83,10 @@ class SettlementClient:
         address: SettlementAddress,
         *,
         is_revoked: Callable[[int], bool] = lambda serial: False,
+        on_clock: Callable[[int], None] = lambda unix_ms: None,
     ) -> None:
-        """`is_revoked` is called with the server's certificate serial number before every request."""
+        """`is_revoked` is called with the server's serial before each request, and `on_clock` with its time after."""
+        self._on_clock = on_clock
         self._identity = identity
         self._is_revoked = is_revoked
         self._context = client_context(identity)
@@ -188,6 +190,8 @@ class SettlementClient:
             ) from error
         if pause_s := retry_after_s(response, time.time()):
             self._paused_until = trio.current_time() + pause_s
+        if (server_s := parse_http_date(response.headers.get("date", ""))) is not None:
+            self._on_clock(int(1000 * server_s))
         return response
 
     def _raise_for_status(self, response: Response) -> Response:

@@ -28,6 +28,7 @@ from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
+from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.office.venue import (
@@ -253,6 +254,14 @@ def starter_command(venue: Path, out: Path) -> None:
 @click.option("--add-zone", "added", multiple=True, help="Add a bar area; repeatable.")
 @click.option("--remove-zone", "removed", multiple=True, help="Remove a bar area; repeatable.")
 @click.option(
+    "--courier-zone",
+    "courier_zones",
+    type=(str, click.IntRange(0, COURIER_INTERVAL_MINUTES_MAX)),
+    metavar="ZONE MINUTES",
+    multiple=True,
+    help="Mark a zone as served by couriers: its bars count as silent only after this time; 0 to unmark. Repeatable.",
+)
+@click.option(
     "--allow-ntag", is_flag=True, help="Accept NTAG21x wristbands at an event that predates support for them."
 )
 @click.option(
@@ -267,7 +276,7 @@ def starter_command(venue: Path, out: Path) -> None:
     help="Country whose fiscal API receives every sale. Registers warn, and then stop, if sales go unsent for a day.",
 )
 @seller_options
-def edit(
+def edit(  # noqa: PLR0913  (one for each option)
     venue: Path,
     cap: str | None,
     rounding: str | None,
@@ -277,6 +286,7 @@ def edit(
     *,
     allow_ntag: bool,
     newest_rules: bool,
+    courier_zones: tuple[tuple[str, int], ...],
     **seller: str | None,
 ) -> None:
     """Change the venue configuration.
@@ -303,6 +313,7 @@ def edit(
             per_tap_cap_minor=cap_minor,
             zones_added=_zone_names(added),
             zones_removed=_zone_names(removed),
+            courier_zones=tuple((plain_name(zone), minutes) for zone, minutes in courier_zones),
             fiscal=fiscal,
             cash_rounding_minor=increment,
             **details,
@@ -354,6 +365,7 @@ def _rounding_lines(config: VenueConfig) -> list[str]:
 def _print_configuration(config: VenueConfig) -> None:
     echo(f"{config.name}: at most {config.currency.format(config.per_tap_cap_minor)} a tap")
     echo(f"Zones: {', '.join(config.zones)}")
+    echo_lines(f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
     echo_lines(_rounding_lines(config))
     if config.fiscal is not None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")

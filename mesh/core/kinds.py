@@ -82,6 +82,10 @@ class Kind(IntEnum):
     """The wristband of the torn credit that the preceding ABORT names; money lane."""
     CONFIRMATION = 41
     """A device's confirmation that bars have certain blocks, revocations or decisions; telemetry lane."""
+    HEALTH = 44
+    """A device's current faults, such as a full disk or dead letters; telemetry lane."""
+    CLOCKS = 45
+    """How the clocks that a device has read differ from its own, for the next HEARTBEAT; telemetry lane."""
 
 
 class Lane(IntEnum):

@@ -15,7 +15,8 @@ from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
 from mesh.courier.snapshot import Snapshot
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX
 from mesh.entries.courier_pickup import PHONE_ID_BYTES
-from mesh.limits import ZONE_CHARS_MAX
+from mesh.entries.fields import is_int_in
+from mesh.limits import TIME_MS_MAX, ZONE_CHARS_MAX
 from mesh.shell.system.output import Json
 from mesh.views.night.undelivered import UndeliveredUpdate
 
@@ -31,6 +32,8 @@ class InventoryRequest:
     visited: dict[str, str]
     """The zone of each device that the phone has a summary of, by its name."""
     budget_bytes: int
+    unix_ms: int | None = None
+    """The phone's clock, through which the clocks of separate zones are compared."""
 
 
 def parse_inventory(body: bytes) -> InventoryRequest:
@@ -49,7 +52,8 @@ def parse_inventory(body: bytes) -> InventoryRequest:
     if type(budget_bytes) is not int or budget_bytes < 0:
         raise BadParcel("'budget' must be a number of bytes")
     chunks = {parse_chunk_name(str(name)) for name in names}
-    return InventoryRequest(phone, chunks, zones, visited, min(budget_bytes, LOAD_BYTES_MAX))
+    unix_ms = inventory["unix_ms"] if is_int_in(inventory.get("unix_ms"), 0, TIME_MS_MAX) else None
+    return InventoryRequest(phone, chunks, zones, visited, min(budget_bytes, LOAD_BYTES_MAX), unix_ms)
 
 
 def parse_summary_id(text: str) -> str:

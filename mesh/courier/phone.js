@@ -80,7 +80,8 @@ async function visitDevice() {
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
   const listed = summariesExcept(here.place).map(({ id, zone, place }) => ({ id, zone, place }));
-  return json(await send("POST", "/carry", JSON.stringify({ phone, names, summaries: listed }), PROCESSING_TIMEOUT_MS));
+  const inventory = { phone, names, summaries: listed, unix_ms: Date.now() };
+  return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
 
 // Returns true if anything was transferred.

@@ -172,6 +172,8 @@ class PhoneServer:
     async def _plan_visit(self, body: bytes) -> dict[str, Json]:
         request = await trio.to_thread.run_sync(parse_inventory, body)
         self._device.neighbours.on_phone(request.phone, trio.current_time())
+        if request.unix_ms is not None:
+            self._device.neighbours.clocks.on_phone(request.phone, request.unix_ms, trio.current_time())
         summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in request.summaries.items()}
         errands, described = await self._plan_errands(request.visited)
         logs = prioritise(await self.chunks.snapshot(), errands)

@@ -104,7 +104,7 @@ function showFreshness() {
     setText(element("alert").querySelector("h1"), alert[0]);
     setText(element("alert").querySelector("p"), alert[1] + (report ? ` The figures below are ${duration(ageS)} old.` : ""));
   }
-  const news = report?.newest_age_s == null ? "no news from other devices" : `newest news ${duration(report.newest_age_s + ageS)} old`;
+  const news = report?.newest_age_s == null ? "No update from other devices" : `Last update ${duration(report.newest_age_s + ageS)} ago`;
   setText(element("age"), report ? `Report ${duration(ageS)} old · ${news}` : "");
 }
 

@@ -11,7 +11,7 @@ from typing import Final, NoReturn
 
 import trio
 
-from mesh.dashboard.page import render_page
+from mesh.dashboard.page import headline, render_page
 from mesh.errors import TapmeshError
 from mesh.shell.system.output import log_to_stderr
 from mesh.views.night.report import NightReport
@@ -71,7 +71,7 @@ class ReportFeed:
         overdue_s = 2 * (trio.current_time() - started_at) + pause_s + _OVERDUE_MARGIN_S
         newest_ms = report.observer.newest_ms
         newest_age_s = None if newest_ms is None else max(0, report.unix_ms - newest_ms) / 1000
-        self.latest = RenderedReport(repr(started_at), report.verdict, html, started_at, overdue_s, newest_age_s)
+        self.latest = RenderedReport(repr(started_at), headline(report), html, started_at, overdue_s, newest_age_s)
         self.error = None
         return pause_s
 

@@ -11,14 +11,19 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mesh.dashboard import sections
-from mesh.dashboard.text import amount, count, name_list
+from mesh.dashboard.text import amount, clock, count, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
+from mesh.views.night.faults import FAULT_CODES
+from mesh.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.views.night.report import NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
 PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
+GREEN_MS_MAX: Final = 12 * 3600 * 1000
+"""This long after its last close, a complete night is no longer tonight."""
+_NEVER_GREEN: Final = STALE_CODES | GATEWAY_CODES | FAULT_CODES
 _SIGNS: Final = {
     "green": ("M50 2a48 48 0 1 0 .01 0z", "M28 52 44 68 73 35"),
     "amber": ("M50 4 99 94H1z", "M50 38v25M50 78v1"),
@@ -35,20 +40,40 @@ def render_page(report: NightReport) -> str:
     return render([_verdict(report), main])
 
 
+def headline(report: NightReport) -> str:
+    return f"Last known: {report.verdict}" if report.observer.is_stale else report.verdict
+
+
+def _light(report: NightReport) -> str:
+    """Green means that tonight is complete, and that the devices may be switched off."""
+    if not report.is_complete:
+        return "amber" if report.problems else "plain"
+    if any(problem.code in _NEVER_GREEN for problem in report.problems):
+        return "amber"
+    closed_ms = _last_close_ms(report)
+    return "plain" if closed_ms is not None and report.unix_ms - closed_ms > GREEN_MS_MAX else "green"
+
+
+def _last_close_ms(report: NightReport) -> int | None:
+    return max((device.closed_ms for device in report.devices if device.closed_ms is not None), default=None)
+
+
 def _verdict(report: NightReport) -> Markup:
-    light = "green" if report.is_complete else "amber" if report.problems else "plain"
+    light = _light(report)
     shape, mark = _SIGNS[light]
     sign = tag("svg.sign", tag("path", stroke="none", d=shape), tag("path", fill="none", d=mark), viewBox="0 0 100 100")
     state = "complete" if report.is_complete else "provisional"
     observer = report.observer.name + ("" if report.observer.is_running else ", which is not running")
     place = f"{report.venue}, night {report.night}: {state}, as seen by {observer}."
     summary = tag("p", tag("b", " ".join(_summary(report))), " ", tag("span", place))
-    return tag("header.band", sign, tag("h1", report.verdict), summary, id="verdict", data_light=light)
+    return tag("header.band", sign, tag("h1", headline(report)), summary, id="verdict", data_light=light)
 
 
 def _summary(report: NightReport) -> Iterator[str]:
     if report.devices:
         yield f"{count_states(report.devices)}."
+    if report.is_complete and (closed_ms := _last_close_ms(report)) is not None:
+        yield f"Last close: {clock(report, closed_ms)}."
     if missing_minor := sum(device.money.missing_minor for device in report.devices):
         yield f"At least {report.currency} {amount(report, missing_minor)} has not arrived here."
 

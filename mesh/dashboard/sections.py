@@ -17,6 +17,7 @@ from mesh.views.night.report import (
     Gateway,
     Loss,
     NightReport,
+    Presence,
     SellingDevice,
     ZoneBacklog,
 )
@@ -132,6 +133,8 @@ def _device_state(report: NightReport, device: SellingDevice) -> str:
     presence, parts = device.presence, [device.state.replace("_", " ").capitalize()]
     if device.closed_ms is not None and device.state is DeviceState.CLOSED:
         parts[0] += f" at {clock(report, device.closed_ms)}"
+    elif device.state is DeviceState.SILENT and presence.awaits_courier:
+        parts[0] = _courier_state(report, presence)
     elif device.state is DeviceState.SILENT:
         parts[0] = "Never heard" if presence.heard_ms is None else f"Silent since {clock(report, presence.heard_ms)}"
     if device.money.missing_minor:
@@ -143,6 +146,11 @@ def _device_state(report: NightReport, device: SellingDevice) -> str:
     if device.has_later_sales:
         parts.append("has sales in the next night")
     return "; ".join(parts)
+
+
+def _courier_state(report: NightReport, presence: Presence) -> str:
+    last, due = (clock(report, time_ms or 0) for time_ms in (presence.heard_ms, presence.courier_due_ms))
+    return f"Last update {last}; a courier is due by {due}"
 
 
 def latency(report: NightReport) -> Markup:
@@ -176,6 +184,8 @@ def gateways(report: NightReport) -> Markup:
 
 def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
     heard_ms, down_ms = gateway.presence.heard_ms, gateway.uplink_down_since_ms
+    if not gateway.presence.is_active and gateway.presence.awaits_courier:
+        return _courier_state(report, gateway.presence)
     if not gateway.presence.is_active:
         return tag("mark", "Never heard" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
     if gateway.uplink_up is False:

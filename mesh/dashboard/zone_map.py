@@ -15,7 +15,7 @@ from typing import Final
 
 from mesh.dashboard.sections import note, section
 from mesh.dashboard.text import clock, count
-from mesh.dashboard.zones import Zone, is_forwarding, lamp, reachable_serials
+from mesh.dashboard.zones import Zone, is_forwarding, lamp, presence_lamp, reachable_serials
 from mesh.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
 
@@ -33,7 +33,13 @@ _RING_NODES_MAX: Final = 24
 _GRID_LINKS_MAX: Final = 5
 """A larger zone is a grid, which shows only the links that lag most."""
 _COURIERS_MAX: Final = 2
-_LEGEND: Final = {"active": "active", "silent": "silent", "closing": "closed, not all in", "closed": "closed and in"}
+_LEGEND: Final = {
+    "active": "active",
+    "by_courier": "awaiting a courier",
+    "silent": "silent",
+    "closing": "closed, syncing",
+    "closed": "complete",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +97,7 @@ def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
 
 def _place_nodes(zone: Zone, width: float) -> dict[str, _Node]:
     members = {
-        gateway.serial: (gateway.name, "gateway.active" if gateway.presence.is_active else "gateway.silent")
-        for gateway in zone.gateways
+        gateway.serial: (gateway.name, f"gateway.{presence_lamp(gateway.presence)}") for gateway in zone.gateways
     } | {device.serial: (device.name, lamp(device)) for device in zone.devices}
     return {
         serial: _Node(name, style, *_place(index, len(members), width))
@@ -126,7 +131,10 @@ def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     silent = sum(node.style.endswith("silent") for node in nodes.values())
     lag = max((link.lag_entries for link in links), default=None)
     is_cut_off = bool(nodes) and reachable.isdisjoint(nodes)
-    state = "not linked to here" if is_cut_off else "no link" if lag is None else f"lag {lag:,}" if lag else "in sync"
+    state = "no link" if lag is None else f"lag {lag:,}" if lag else "in sync"
+    if is_cut_off:
+        is_served = any(device.presence.courier_due_ms is not None for device in box.zone.devices)
+        state = "by courier" if is_served else "no connection"
     y = box.text_y
     return tag(
         "g",

@@ -12,6 +12,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
+from mesh.device.clock_readings import ClockReadings
 from mesh.entries.heartbeat import ContactType, PastContact
 from mesh.entries.wristband_record import key_id
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
@@ -29,7 +30,11 @@ class Neighbours:
 
     def __init__(self, own: DeviceCertificate) -> None:
         self._own = own
-        self._in_sync: set[int] = set()
+        self.clocks = ClockReadings()
+        self.has_had_contact = False
+        """True once this process has synced with a peer, or a phone has visited it."""
+        self._in_sync: dict[int, bytes] = {}
+        """Key ids by serial."""
         self._offsets_ms: dict[int, int] = {}
         """Each peer's clock offset from this device's, by serial. Former peers count until there is news."""
         self._boot_ms = 0.0
@@ -38,17 +43,19 @@ class Neighbours:
         self._phones: dict[bytes, tuple[ContactType, float]] = {}
 
     def on_in_sync(self, peer: DeviceCertificate) -> None:
-        self._in_sync.add(peer.serial)
+        self._in_sync[peer.serial] = key_id(peer.log_key)
+        self.has_had_contact = True
 
     def on_link_ended(self, peer: DeviceCertificate, now_s: float, *, has_failed: bool) -> None:
         """Record the end of a link. It is a loss only if both ends are meant to stay in place."""
-        self._in_sync.discard(peer.serial)
+        self._in_sync.pop(peer.serial, None)
         is_lost = has_failed and _is_stationary(peer) and _is_stationary(self._own)
         contact = ContactType.LOST if is_lost else ContactType.LEFT, now_s
         _put_newest(self._links, key_id(peer.log_key), contact, HEARTBEAT_CONTACTS_MAX - _PHONES_MAX)
 
     def on_phone(self, phone: bytes, now_s: float) -> None:
         _put_newest(self._phones, phone, (ContactType.PHONE, now_s), _PHONES_MAX)
+        self.has_had_contact = True
 
     def on_entry(self, author: int, time_ms: int, unix_ms: int, now_s: float) -> None:
         """Note the timestamp of an entry that has just arrived."""
@@ -56,6 +63,7 @@ class Neighbours:
             self._follow_clock(unix_ms, now_s)
             self._offsets_ms = {serial: ms for serial, ms in self._offsets_ms.items() if serial in self._in_sync}
             self._offsets_ms[author] = time_ms - unix_ms
+            self.clocks.on_device(self._in_sync[author], time_ms, now_s)
 
     def clock_offsets_ms(self, unix_ms: int, now_s: float) -> list[int]:
         """Return how far each peer's clock is ahead of this device's."""

@@ -17,11 +17,13 @@ from mesh.entries.aborted_credit import ABORTED_CREDIT
 from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.entries.catalogue import CATALOGUE
+from mesh.entries.clocks import CLOCKS
 from mesh.entries.confirmation import CONFIRMATION
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.entries.double_spend import DOUBLE_SPEND
 from mesh.entries.end import END
+from mesh.entries.health import HEALTH
 from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
@@ -46,7 +48,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     APPROVAL_RELEASE,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
-    *(LATENCY, HEARTBEAT, CONFIRMATION),
+    *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}
 

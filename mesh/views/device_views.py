@@ -32,6 +32,7 @@ from mesh.views.membership.trust import TrustView
 from mesh.views.monitoring.closes import ClosesView, Signed
 from mesh.views.monitoring.confirmations import ConfirmationsView
 from mesh.views.monitoring.couriers import PickupsView
+from mesh.views.monitoring.health import HealthView
 from mesh.views.monitoring.heartbeats import HeartbeatsView
 from mesh.views.monitoring.latency import TapDurationsView
 from mesh.views.monitoring.open_bars import OpenBarsView
@@ -91,6 +92,7 @@ class DeviceViews:
         self.totals = RunningTotalsView(root, own_logs, tables)
         self.open_bars = OpenBarsView(tables)
         self.heartbeats = HeartbeatsView(self.trust, tables)
+        self.health = HealthView(tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
         self.urgent_updates = UrgentUpdatesView(root, self.cards, tables)
@@ -138,6 +140,7 @@ class DeviceViews:
             self.fold_control(run, genesis)
         else:
             self.heartbeats.fold(run)
+            self.health.fold(run, genesis)
             self.tap_durations.fold(run, genesis)
             self.confirmations.fold(run, genesis)
         return []

@@ -18,13 +18,14 @@ from typing import Final
 
 import trio
 
+from mesh.entries.health import Fault, FaultCode
 from mesh.entries.tap_body import TAP_ID_BYTES
+from mesh.limits import DISK_FULL_BYTES
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 
-FREE_BYTES_MIN: Final = 64 * 1024 * 1024
-"""Room for about 250,000 taps: enough for taps in progress and for logs that keep arriving from peers."""
+FREE_BYTES_MIN: Final = DISK_FULL_BYTES
 WRITE_MS_MAX: Final = 250.0
 """A tap makes two writes within a 200 ms budget. Healthy flash takes 10 ms per write, occasionally 40."""
 POLL_INTERVAL_S: Final = 1.0
@@ -52,6 +53,10 @@ class DiskHealth:
         """True if the last write was slow. That may be an outlier, so it calls for a probe."""
         return self._writes_ms[1] > WRITE_MS_MAX
 
+    @property
+    def is_slow(self) -> bool:
+        return min(self._writes_ms) > WRITE_MS_MAX
+
     def obstacle(self) -> str | None:
         """Return a message for staff if new taps must be declined, else None."""
         if self.free_bytes < FREE_BYTES_MIN:
@@ -60,7 +65,7 @@ class DiskHealth:
                 "save. Nothing was charged, and what was paid before is safe. Serve at another reader. Once somebody "
                 "has freed space on this one, it sells again by itself."
             ).format(megabytes=self.free_bytes // 1_000_000)
-        if min(self._writes_ms) > WRITE_MS_MAX:
+        if self.is_slow:
             return _(
                 "This reader's storage is too slow ({milliseconds} ms to save an order): it takes none now. Nothing "
                 "was charged, and what was paid before is safe. Wait a moment, or serve at another reader. If it "
@@ -75,6 +80,7 @@ async def monitor_disk(health: DiskHealth, device: Device, notify: Callable[[str
     Raises `StorageError` if a probe fails, which terminates the process like any failed write.
     """
     free_bytes = partial(device.surroundings.free_bytes, device.identity.directory)
+    device.alerts.add_fault_source(lambda: [Fault(FaultCode.DISK_SLOW)] if health.is_slow else [])
     was_blocked = False
     await _probe_write(health, device)
     while True:

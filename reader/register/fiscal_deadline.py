@@ -14,7 +14,7 @@ the age. Queries are answered from memory, and the state is saved once a minute,
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from enum import IntEnum
@@ -24,6 +24,7 @@ from typing import Final
 import trio
 
 from mesh.core.fiscal_mark import FiscalMark, FiscalState
+from mesh.entries.health import Fault, FaultCode
 from mesh.errors import TapmeshError
 from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTES_MAX
 from mesh.messages import _, sentences
@@ -42,6 +43,7 @@ POLL_S: Final = 1.0
 SAVE_INTERVAL_MS: Final = 60_000
 WARNING_S: Final = 60.0
 """Display time of a warning."""
+_MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 3_600_000
 
 
@@ -103,6 +105,17 @@ class FiscalDeadline:
             "until_ms": None if age_ms is None else self._deadline_ms(age_ms),
             "urgency": self._urgency(unsent, ack).name.lower(),
         }
+
+    def faults(self) -> Iterator[Fault]:
+        """Yield what the operator has to know: the deadline once staff are warned of it, and that sending stopped."""
+        unsent, ack = self._refresh()
+        age_ms = 0 if unsent is None else unsent.age_ms or 0
+        if ack is not None and ack.state is FiscalState.STOPPED:
+            yield Fault(FaultCode.FISCAL_STOPPED)
+        if age_ms >= FISCAL_STOP_S * 1000:
+            yield Fault(FaultCode.FISCAL_EXPIRED)
+        elif age_ms >= FISCAL_WARN_S * 1000:
+            yield Fault(FaultCode.FISCAL_DEADLINE, self._deadline_ms(age_ms) // _MINUTE_MS * _MINUTE_MS)
 
     def clock_was_wrong(self) -> RegisterReply:
         """Discard the downtime that the wall clock reported, at the request of staff."""

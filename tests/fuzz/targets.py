@@ -76,8 +76,10 @@ from mesh.core.online_check import (
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
+from mesh.entries.clocks import ClockOffset, decode_clocks, encode_clocks
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.entries.health import Fault, Health, decode_health
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import PrintBody, decode_print
@@ -318,6 +320,16 @@ PLAIN: Final = {
     "confirmation": Target(
         lambda data: encode_confirmation(decode_confirmation(data)),
         (encode_confirmation({b"barA": [1, 2**63], b"barB": [7]}),),
+        bytes_max=256,
+    ),
+    "clocks": Target(
+        lambda data: encode_clocks(decode_clocks(data)),
+        (encode_clocks([ClockOffset(b"", 10_800, 0), ClockOffset(b"barA", -9, 30)]),),
+        bytes_max=256,
+    ),
+    "health": Target(
+        lambda data: decode_health(data).encode(),
+        (Health(3, "/var/lib/tapmesh/gateway", (Fault("dead_letters", 2, "shop.example"),)).encode(),),
         bytes_max=256,
     ),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),

@@ -91,7 +91,7 @@ def test_a_green_verdict_never_outlasts_a_failure(browser, tmp_path):
         page = open_page(browser, f"{endpoint.url}#{endpoint.token}")
         wait_for_headline(page, report.verdict)
         assert page.run("location.href") == endpoint.url
-        page.until("/^Report \\d+ s old · newest news \\d+ s old$/.test(document.querySelector('#age').textContent)")
+        page.until("/^Report \\d+ s old · Last update \\d+ s ago$/.test(document.querySelector('#age').textContent)")
         errors.append(StorageError("<b>own.db</b> is corrupt"))
         wait_for_headline(page, "Cannot read the device")
         assert "<b>own.db</b> is corrupt" in page.run("document.querySelector('#alert').innerText")

@@ -77,6 +77,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
             "currency": config.currency.code,
             "exponent": config.currency.exponent,
             "zones": config.zones,
+            "courier_zones": dict(config.courier_zones),
             "rules": config.rules,
             "per_tap_cap_minor": config.per_tap_cap_minor,
             "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
@@ -114,6 +115,7 @@ def _decode_peer(peer: object) -> LinkedPeer:
 def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
     limits = _field(settings, "limits", dict)
     stated = {limit.name: _number(limits, limit.name) for limit in fields(ConfiguredLimits) if limit.name in limits}
+    couriers = _field(settings, "courier_zones", dict) if "courier_zones" in settings else {}
     return VenueConfig(
         name=_name(settings.get("name"), "name"),
         currency=Currency(
@@ -126,6 +128,7 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
         digest=b"",
         stated=ConfiguredLimits(**stated),
         rules=_number(settings, "rules"),
+        courier_zones=tuple((_name(zone, "courier_zones"), _number(couriers, zone, 1)) for zone in couriers),
     )
 
 

@@ -63,4 +63,4 @@ async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> No
             bar: sorted(ids)[:CONFIRMATION_UPDATES_MAX] for bar, ids in islice(new.items(), CONFIRMATION_DEVICES_MAX)
         }
         await device.replica.durable()  # The confirmation must not outlive the entries in a power cut.
-        await append_telemetry(device, Kind.CONFIRMATION, encode_confirmation(confirmation))
+        await append_telemetry(device, (Kind.CONFIRMATION, encode_confirmation(confirmation)))

@@ -6,16 +6,22 @@ from typing import Final
 
 import trio
 
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.device.clock_readings import has_moved
 from mesh.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.device.neighbours import CLOCK_NOISE_MS
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.clocks import ClockOffset, encode_clocks
 from mesh.entries.fields import UINT32_MAX
+from mesh.entries.health import Fault, FaultCode
 from mesh.entries.heartbeat import ContactType, Heartbeat, PeerLink, UplinkState
 from mesh.entries.wristband_record import key_id
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.own_logs import LogWriter
 
 POLL_S: Final = 0.5
+SLOW_WRITE_S: Final = 1.0
+"""The disk is slow if two heartbeats in a row take longer than this. A register has a stricter check of its own."""
 _OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
 
 
@@ -26,7 +32,11 @@ class HeartbeatWriter:
         self._device = device
         self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time())
         self._previous: Heartbeat | None = None
+        self._previous_clocks: tuple[ClockOffset, ...] = ()
         self._down_since_s: float | None = None
+        self._slow_writes = 0
+        if not device.certificate.roles & SELLING:
+            device.alerts.add_fault_source(lambda: [Fault(FaultCode.DISK_SLOW)] if self._slow_writes >= 2 else [])
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -56,7 +66,11 @@ class HeartbeatWriter:
             or was_down != (self._down_since_s is not None)
             or previous.zone != device.node.zone
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
+            or has_moved(self._previous_clocks, self._clocks())
         )
+
+    def _clocks(self) -> tuple[ClockOffset, ...]:
+        return self._device.neighbours.clocks.offsets(self._device.surroundings.unix_ms(), trio.current_time())
 
     def _skew_s(self) -> int:
         return self._device.neighbours.skew_s(self._device.surroundings.unix_ms(), trio.current_time())
@@ -88,12 +102,15 @@ class HeartbeatWriter:
         return UplinkState(down_s, max(uplink.remaining() for uplink in self._device.uplinks))
 
     async def _write(self, heartbeat: Heartbeat) -> None:
-        if await append_telemetry(self._device, Kind.HEARTBEAT, heartbeat.encode()):
-            self._previous = heartbeat
+        clocks, started_s = self._clocks(), trio.current_time()
+        entries = [(Kind.CLOCKS, encode_clocks(clocks))] if has_moved((), clocks) else []
+        if await append_telemetry(self._device, *entries, (Kind.HEARTBEAT, heartbeat.encode())):
+            self._previous, self._previous_clocks = heartbeat, clocks
+            self._slow_writes = self._slow_writes + 1 if trio.current_time() - started_s > SLOW_WRITE_S else 0
 
 
-async def append_telemetry(device: Device, kind: Kind, body: bytes) -> bool:
-    """Append an entry to the telemetry log. Return False instead if that would make a closed bar count as open."""
+async def append_telemetry(device: Device, *entries: tuple[Kind, bytes]) -> bool:
+    """Append entries to the telemetry log. Return False instead if that would make a closed bar count as open."""
     stopped = device.views.ends.ended(device.trust.counts)
     was_shut_down = any(reader.device.serial == device.certificate.serial for reader in stopped)
 
@@ -101,7 +118,7 @@ async def append_telemetry(device: Device, kind: Kind, body: bytes) -> bool:
         # A reader's directory is open in a program that does not sell.
         if was_shut_down and writer.head(Lane.CONTROL) is None:
             return False
-        writer.append(Lane.TELEMETRY, kind, body)
+        writer.append_all([EntryDraft(Lane.TELEMETRY, kind, body) for kind, body in entries])
         return True
 
     await device.precedence.yield_to_tap()

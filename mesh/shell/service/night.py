@@ -10,18 +10,20 @@ from pathlib import Path
 from typing import Any, Final
 
 from mesh.core.kinds import Role
+from mesh.entries.health import disk_faults
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.stored_state import open_stored_state
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.night.assemble import night_report
-from mesh.views.night.holdings import Holdings
+from mesh.views.night.faults import LocalState, StoredHoldings
 from mesh.views.night.report import NightReport
 
 _STATUS_TIMEOUT_S: Final = 5.0
 
 
 @contextmanager
-def open_holdings(directory: Path) -> Iterator[Holdings]:
+def open_holdings(directory: Path) -> Iterator[StoredHoldings]:
     """Read a device's logs without changing them. The device may be running."""
     root, certificate = read_device_certificates(directory)
     if Role.SETTLEMENT in certificate.roles:
@@ -47,4 +49,7 @@ def read_night(directory: Path, night: int | None = None) -> NightReport:
     """Report on a night, by default the current one, from a running or stopped device."""
     now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
     with open_holdings(directory) as holdings:
-        return night_report(holdings, now_ms, live, night)
+        # A running program measures the space that it may use itself.
+        disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
+        local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
+        return night_report(holdings, now_ms, live, night, local=local)

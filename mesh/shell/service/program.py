@@ -44,6 +44,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.confirmations import run_confirmations
 from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.health import publish_health, watch_free_space
 from mesh.shell.service.heartbeats import HeartbeatWriter
 from mesh.shell.service.metrics import monitor_device
 from mesh.shell.service.night_end import NIGHT_END_SUFFIX, end_night_from_file
@@ -302,7 +303,9 @@ async def _run(
                 nursery.start_soon(load_service("phones"), program, options.phones)
             if options.upstreams:
                 nursery.start_soon(load_service("upstreams"), program, options.upstreams)
+            nursery.start_soon(watch_free_space, device)
             if options.heartbeats:
+                nursery.start_soon(publish_health, device)
                 nursery.start_soon(HeartbeatWriter(device).run)
                 nursery.start_soon(run_confirmations, device)
             monitor.has_started = True

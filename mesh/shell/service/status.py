@@ -90,6 +90,8 @@ class StatusReporter:
             "upstreams": await self._upstreams(),
             "own": own,
             "warnings": alerts_json(alerts),
+            "faults": [fault._asdict() for fault in device.alerts.faults()],
+            "has_had_contact": device.neighbours.has_had_contact,
             **({} if fiscal is None else {"fiscal": fiscal}),
         }
 

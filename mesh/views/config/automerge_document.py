@@ -2,6 +2,7 @@
 
 The document has scalar fields (`_FIELDS`) and a map `zones`. Its keys are normalised names (:mod:`mesh.core.zone`),
 which is all that older releases read. Each value is the zone's display name, or true if that equals the key.
+A zone's courier interval is a further scalar, whose key is `_COURIER_PREFIX` and the normalised name.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from mesh.entries.rules import RULES_INITIAL
 from mesh.errors import LocalError, PeerError
 from mesh.limits import (
     AMOUNT_MINOR_MAX,
+    COURIER_INTERVAL_MINUTES_MAX,
     DOCUMENT_CHANGE_OPERATIONS_MAX,
     ENTRY_BODY_BYTES_MAX,
     MONEY_RULES_MAX,
@@ -41,6 +43,7 @@ CARD_ID_KEY_BYTES: Final = 16
 ACTOR_BYTES: Final = 16
 NO_FISCAL: Final = "none"
 """The value of `fiscal` after fiscal reporting has been switched off."""
+_COURIER_PREFIX: Final = "courier_minutes:"
 _T = TypeVar("_T")
 
 
@@ -83,6 +86,7 @@ class ConfigFields:
     seller_address: str | None = None
     siret: str | None = None
     vat_number: str | None = None
+    courier_zones: tuple[tuple[str, int], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +112,8 @@ class ConfigEdit:
     seller_address: str | None = None
     siret: str | None = None
     vat_number: str | None = None
+    courier_zones: tuple[tuple[str, int], ...] = ()
+    """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
 
 
 class _Field(NamedTuple):
@@ -183,7 +189,13 @@ def read_fields(document: Document) -> ConfigFields:
         raise BadConfig("the venue configuration's zones are missing or invalid: a manager must correct them")
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
-    return ConfigFields(zones=zones, limits=limits, **values)
+    return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
+
+
+def _read_courier_zones(document: Document, zones: Sequence[str]) -> tuple[tuple[str, int], ...]:
+    """An invalid interval is ignored, because the configuration must be valid wherever older releases accept it."""
+    values = ((zone, _guarded(partial(_read_scalar, document, _COURIER_PREFIX + plain_zone(zone)))) for zone in zones)
+    return tuple((zone, minutes) for zone, minutes in values if is_int_in(minutes, 1, COURIER_INTERVAL_MINUTES_MAX))
 
 
 def make_change(changes: Sequence[bytes], actor: bytes, edit: ConfigEdit) -> bytes:
@@ -210,9 +222,10 @@ def make_change(changes: Sequence[bytes], actor: bytes, edit: ConfigEdit) -> byt
     if len(raw) > ENTRY_BODY_BYTES_MAX or parse_change(raw).operations > DOCUMENT_CHANGE_OPERATIONS_MAX:
         raise BadEdit("the edit does not fit into one entry: make several smaller ones")
     try:
-        read_fields(load([*changes, raw]))
+        fields = read_fields(load([*changes, raw]))
     except BadConfig as error:
         raise BadEdit(f"the edit was not made: {error}") from error
+    _check_courier_zones(edit, fields.zones)
     return raw
 
 
@@ -243,6 +256,14 @@ def check_limits(limits: ConfiguredLimits) -> None:
         value = getattr(limits, key)
         if value is not None and not minimum <= value <= maximum:
             raise BadEdit(f"venue configuration field {key!r} must be from {minimum} to {maximum}, not {value}")
+
+
+def _check_courier_zones(edit: ConfigEdit, zones: Sequence[str]) -> None:
+    for zone, minutes in edit.courier_zones:
+        if plain_zone(zone) not in map(plain_zone, zones):
+            raise BadEdit(f"there is no zone {zone!r} (zones: {', '.join(zones)}); no change was made")
+        if not 0 <= minutes <= COURIER_INTERVAL_MINUTES_MAX:
+            raise BadEdit(f"a courier interval is at most {COURIER_INTERVAL_MINUTES_MAX} minutes; no change was made")
 
 
 def _check_zones(zones: tuple[str, ...]) -> None:
@@ -292,6 +313,8 @@ def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
         value = getattr(edit.limits if key in BOUNDS else edit, key)
         if value is not None:
             transaction.put(ROOT, key, field.scalar_type, value)
+    for zone, minutes in edit.courier_zones:
+        transaction.put(ROOT, _COURIER_PREFIX + plain_zone(zone), ScalarType.Int, minutes)
     item = transaction.get(ROOT, "zones")
     if not edit.zones_added and not edit.zones_removed:
         return

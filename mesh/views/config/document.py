@@ -66,6 +66,8 @@ class VenueConfig:
     siret: str | None = None
     vat_number: str | None = None
     """The seller's details on receipts; None or empty if they are not stated. Earlier releases ignore them."""
+    courier_zones: tuple[tuple[str, int], ...] = ()
+    """The zones that couriers serve, each with the expected minutes between visits. Earlier releases ignore them."""
 
     @property
     def takes_small_chips(self) -> bool:

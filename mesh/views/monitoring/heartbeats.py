@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.entries.clocks import ClockOffset, decode_clocks
 from mesh.entries.heartbeat import ContactType, Heartbeat, decode_heartbeat
 from mesh.errors import PeerError
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
@@ -34,6 +36,8 @@ class LogHeartbeats:
     """The timestamp of the newest."""
     newest: Heartbeat
     contacts: tuple[ReportedContact, ...]
+    clocks: tuple[ClockOffset, ...] = ()
+    """The readings that came with the newest."""
 
     @property
     def device(self) -> DeviceCertificate:
@@ -51,6 +55,8 @@ class _Log:
     """The seq, id, timestamp and body."""
     contacts: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     """The time and type of the last contact with each party."""
+    clocks: tuple[int, bytes] = (-1, b"")
+    """The seq and body of the newest CLOCKS entry."""
 
 
 class HeartbeatsView:
@@ -59,8 +65,10 @@ class HeartbeatsView:
         self._geneses: dict[bytes, Genesis] = {}
         self._logs: Table[_Log] = tables.open(
             "heartbeats",
-            decode=lambda data: _Log(tuple(data[0]), {party: tuple(last) for party, last in data[1].items()}),
-            encode=lambda log: [log.newest, log.contacts],
+            decode=lambda data: _Log(
+                tuple(data[0]), {one: tuple(last) for one, last in data[1].items()}, tuple(data[2])
+            ),
+            encode=lambda log: [log.newest, log.contacts, log.clocks],
             cached=True,
         )
         self._decoded: dict[bytes, LogHeartbeats] = {}
@@ -73,6 +81,10 @@ class HeartbeatsView:
     def fold(self, batch: EntryBatch) -> None:
         """Add a batch of the telemetry lane. Malformed heartbeats are ignored."""
         for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+            if kind == Kind.CLOCKS:
+                log = self._logs.edit(batch.log_id, _Log)
+                log.clocks = max(log.clocks, (seq, body))
+                self._decoded.pop(batch.log_id, None)
             if kind != Kind.HEARTBEAT:
                 continue
             try:
@@ -93,9 +105,17 @@ class HeartbeatsView:
         """Yield the logs whose newest heartbeat is trusted, in no particular order."""
         for log_id, genesis in self._geneses.items():
             log = self._logs.get(log_id)
-            if log is not None and self._trust.counts(log_id, *log.newest[:2]):
+            if log is not None and log.newest[0] >= 0 and self._trust.counts(log_id, *log.newest[:2]):
                 if log_id not in self._decoded:
-                    contacts = (ReportedContact(party, ms, ContactType(n)) for party, (ms, n) in log.contacts.items())
-                    time_ms, heartbeat = log.newest[2], decode_heartbeat(log.newest[3])
-                    self._decoded[log_id] = LogHeartbeats(log_id, genesis, time_ms, heartbeat, tuple(sorted(contacts)))
+                    self._decoded[log_id] = _decode(log_id, genesis, log)
                 yield self._decoded[log_id]
+
+
+def _decode(log_id: bytes, genesis: Genesis, log: _Log) -> LogHeartbeats:
+    seq, _, time_ms, body = log.newest
+    contacts = sorted(ReportedContact(party, ms, ContactType(n)) for party, (ms, n) in log.contacts.items())
+    clocks: tuple[ClockOffset, ...] = ()
+    if log.clocks[0] >= seq - 1:
+        with suppress(PeerError):
+            clocks = decode_clocks(log.clocks[1])
+    return LogHeartbeats(log_id, genesis, time_ms, decode_heartbeat(body), tuple(contacts), clocks)

@@ -12,11 +12,12 @@ from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.bars import describe_bar, unsettled_problems
 from mesh.views.night.cases import cases_section
 from mesh.views.night.completeness import NightProgress, measure_nights
+from mesh.views.night.faults import LocalState, fault_problems
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.money import money_section
 from mesh.views.night.nights import current_night, find_nights
 from mesh.views.night.presence import presence_section
-from mesh.views.night.presence_problems import presence_problems
+from mesh.views.night.presence_problems import STALE_CODES, presence_problems
 from mesh.views.night.report import (
     DeviceState,
     EarlierNight,
@@ -36,7 +37,12 @@ class NoSuchNight(LocalError):
 
 
 def night_report(
-    holdings: Holdings, now_ms: int, live: Mapping[str, Any] | None = None, night: int | None = None
+    holdings: Holdings,
+    now_ms: int,
+    live: Mapping[str, Any] | None = None,
+    night: int | None = None,
+    *,
+    local: LocalState | None = None,
 ) -> NightReport:
     """Report on a night, by default the current one. `live` is the status of the holder's running program."""
     config = holdings.views.venue.document()
@@ -60,6 +66,7 @@ def night_report(
     problems = [
         *case_problems,
         *presence_problems(holdings, presence, live, wording, is_complete=is_complete),
+        *fault_problems(holdings, presence, live, local or LocalState(), wording),
         *(problem for _, problem in described if problem is not None),
         *unsettled_problems(bars),
         *money.problems,
@@ -75,7 +82,11 @@ def night_report(
         verdict=_verdict(progress, earlier),
         unix_ms=now_ms,
         observer=Observer(
-            holdings.certificate.name, str(holdings.certificate.serial), live is not None, presence.newest_ms
+            holdings.certificate.name,
+            str(holdings.certificate.serial),
+            live is not None,
+            presence.newest_ms,
+            is_stale=any(problem.code in STALE_CODES for problem in problems),
         ),
         earlier_nights=tuple(EarlierNight(one.night.number, one.is_complete) for one in earlier),
         problems=tuple(sorted(problems, key=_worst_first)),

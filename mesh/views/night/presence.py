@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
+from mesh.core.zone import plain_zone
 from mesh.entries.heartbeat import ContactType
 from mesh.entries.latency_body import Distribution
 from mesh.limits import CARRYING_PHONES_MAX
@@ -37,6 +38,10 @@ class PresenceSection:
     """The last time that another device was heard."""
     wrong_clocks: tuple[str, ...]
     """The names of the devices whose clocks disagree with the others."""
+    in_use: tuple[DeviceCertificate, ...]
+    """The devices that are neither revoked nor retired."""
+    clock_offsets_ms: Mapping[int, int]
+    """How far each device's clock is ahead of the observer's, by serial."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,6 +61,7 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     zones, last_visits = _zones(liveness, live), {visit.serial: visit for visit in visits}
     evidence = {device.serial: liveness.of(device.serial) for device in (holdings.certificate, *views.devices.all())}
     devices = {serial: _presence(one, zones.get(serial), last_visits.get(serial)) for serial, one in evidence.items()}
+    devices |= _await_couriers(holdings, devices, evidence, now_ms)
     in_use = [device for device in views.devices.all() if device.serial not in views.trust.revocations]
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
@@ -70,8 +76,10 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
             device.name
             for device in in_use
             if evidence[device.serial].has_wrong_clock
-            or (evidence[device.serial].is_active and abs(liveness.skew_ms(device.serial)) > CLOCK_SKEW_MS_MAX)
+            or (evidence[device.serial].is_active and abs(liveness.clock_error_ms(device.serial)) > CLOCK_SKEW_MS_MAX)
         ),
+        in_use=tuple(in_use),
+        clock_offsets_ms={serial: liveness.offset_ms(serial) for serial in devices},
     )
 
 
@@ -82,6 +90,25 @@ def _presence(evidence: DeviceLiveness, zone: str | None, visit: _Visit | None) 
     if visit is not None and (reached_by is None or reached_by.time_ms < visit.time_ms + _VISIT_MS):
         reached_by = Contact(_phone_name(visit.phone), True, visit.time_ms)
     return Presence(evidence.is_active, evidence.heard_ms, zone, reached_by)
+
+
+def _await_couriers(
+    holdings: Holdings, presence: Mapping[int, Presence], evidence: Mapping[int, DeviceLiveness], now_ms: int
+) -> dict[int, Presence]:
+    """Return the presence of the devices whose updates reach the observer only by courier."""
+    config = holdings.views.venue.document()
+    intervals = {} if config is None else {plain_zone(zone): minutes for zone, minutes in config.courier_zones}
+    zones = {serial: plain_zone(one.zone) for serial, one in presence.items() if one.zone and intervals}
+    own_zone, awaited = zones.get(holdings.certificate.serial, ""), {}
+    for serial, zone in zones.items():
+        device, witness = presence[serial], evidence[serial].last_peer
+        minutes = 0 if zone == own_zone else max(intervals.get(zone, 0), intervals.get(own_zone, 0))
+        has_failed = evidence[serial].is_lost and witness is not None and zones.get(witness[0].serial) == zone
+        if minutes and not has_failed and device.heard_ms is not None:
+            due_ms = device.heard_ms + 60_000 * minutes
+            is_in_time = device.heard_ms <= now_ms <= due_ms
+            awaited[serial] = replace(device, courier_due_ms=due_ms, awaits_courier=is_in_time)
+    return awaited
 
 
 def _zones(liveness: Liveness, live: LiveStatus | None) -> dict[int, str]:
@@ -100,18 +127,25 @@ def _gateways(
         log = liveness.newest.get(device.serial)
         name, serial, evidence = device.name, str(device.serial), presence[device.serial]
         if log is not None and (uplink := log.newest.uplink) is not None:
-            since_ms = None if uplink.down_s is None else liveness.local_ms(log.time_ms - 1000 * uplink.down_s)
+            since_ms = (
+                None
+                if uplink.down_s is None
+                else liveness.local_ms(device.serial, log.signed_ms - 1000 * uplink.down_s)
+            )
             yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
         elif Role.GATEWAY in device.roles:
             yield Gateway(name, serial, evidence, None, None, None)
 
 
 def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
-    """The observer's program knows that its uplink is back before its next heartbeat says so."""
+    """The observer's program knows the state of its uplink before its next heartbeat says so."""
     upstreams = live.get("upstreams") if live is not None and live["serial"] == gateway.serial else None
-    if gateway.uplink_up is not False or not upstreams or not all(upstream["reached"] for upstream in upstreams):
-        return gateway
-    return replace(gateway, uplink_up=True, uplink_down_since_ms=None, unforwarded_entries=None)
+    services = [upstream for upstream in upstreams or () if upstream["upstream"].startswith("https:")]
+    if gateway.uplink_up is not False and any(service["trouble"] for service in services):
+        return replace(gateway, uplink_up=False)
+    if gateway.uplink_up is not True and services and all(service["reached"] for service in services):
+        return replace(gateway, uplink_up=True, uplink_down_since_ms=None, unforwarded_entries=None)
+    return gateway
 
 
 def _links(
@@ -120,7 +154,7 @@ def _links(
     """Return the links between active devices, each as the end that reported last describes it."""
     reports: dict[int, tuple[int, dict[int, int]]] = {}
     for serial, log in liveness.newest.items():
-        if (time_ms := liveness.local_ms(log.time_ms)) is not None:
+        if (time_ms := liveness.local_ms(serial, log.signed_ms)) is not None:
             peers = ((liveness.serial_of(link.peer), link.lag_entries) for link in log.newest.links)
             reports[serial] = time_ms, {peer: lag for peer, lag in peers if peer is not None}
     if live is not None:
@@ -137,16 +171,14 @@ def _links(
 
 
 def _phone_visits(views: DeviceViews, liveness: Liveness) -> Iterator[_Visit]:
-    pickups = ((phone, serial, ms - liveness.skew_ms(serial)) for phone, serial, ms in views.carried.visits())
+    pickups = ((phone, serial, liveness.local_ms(serial, ms)) for phone, serial, ms in views.carried.visits())
     contacts = (
-        (contact.party, log.device.serial, contact.time_ms)
+        (contact.party, log.device.serial, liveness.logged_ms(log, contact.time_ms))
         for log in liveness.logs
         for contact in log.contacts
         if contact.type is ContactType.PHONE
     )
-    for phone, serial, corrected_ms in (*pickups, *contacts):
-        if (time_ms := liveness.local_ms(corrected_ms)) is not None:
-            yield _Visit(time_ms, phone, serial)
+    return (_Visit(time_ms, phone, serial) for phone, serial, time_ms in (*pickups, *contacts) if time_ms is not None)
 
 
 def _phone_name(phone: bytes) -> str:

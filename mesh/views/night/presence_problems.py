@@ -5,71 +5,116 @@ None of them makes a night incomplete by itself: that depends only on which entr
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus, PresenceSection
-from mesh.views.night.report import Gateway, Problem, Severity
+from mesh.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.views.night.wording import Wording
 
+RECENT_MS: Final = 15 * 60_000
+"""Bars are switched off after they close, so a complete night is stale only after this time without contact."""
+STALE_CODES: Final = frozenset({"observer_stopped", "observer_cut_off", "observer_behind", "no_recent_contact"})
+"""The problems that mean that the report may be out of date."""
+GATEWAY_CODES: Final = frozenset({"gateway_silent", "uplink_down"})
 _NAMES_MAX: Final = 3
 
 
 def presence_problems(
     holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
 ) -> list[Problem]:
-    """Return the problems of a night. Once it `is_complete`, devices may be switched off."""
-    problems = list(_clones(holdings))
-    if not is_complete:
-        observer = _observer_problem(holdings, section, live, wording)
-        problems += [*filter(None, [observer]), *_gateway_problems(holdings, section.gateways, wording)]
-        problems += _clock_problems(section.wrong_clocks)
-    return problems
+    """Return the problems of a night. Once it `is_complete`, they are all warnings."""
+    staleness = _observer_problem(holdings, section, live, wording, is_complete=is_complete)
+    if staleness is None and is_complete:
+        staleness = _no_recent_contact(holdings, section, wording)
+    return [
+        *_clones(holdings),
+        *([] if staleness is None else [staleness]),
+        *_gateway_problems(holdings, section.gateways, wording, is_complete=is_complete),
+        *(() if is_complete else _clock_problems(section.wrong_clocks)),
+    ]
 
 
-def _gateway_problems(holdings: Holdings, gateways: Sequence[Gateway], wording: Wording) -> Iterator[Problem]:
-    """A gateway's failure blocks the night unless another device may still be forwarding."""
-    has_uplink = any(gateway.presence.is_active and gateway.uplink_up is not False for gateway in gateways)
-    severity = Severity.WARNING if has_uplink else Severity.BLOCKING
+def _gateway_problems(
+    holdings: Holdings, gateways: Sequence[Gateway], wording: Wording, *, is_complete: bool
+) -> Iterator[Problem]:
+    """A gateway's failure blocks an incomplete night unless another device may still be forwarding."""
+    has_uplink = any(_is_running(gateway.presence) and gateway.uplink_up is not False for gateway in gateways)
+    severity = Severity.WARNING if has_uplink or is_complete else Severity.BLOCKING
     bars = (device.serial for device in holdings.views.devices.all() if device.roles & SELLING)
     reported_elsewhere = {holdings.certificate.serial, *bars}
     for gateway in gateways:
         name, heard_ms, since_ms = gateway.name, gateway.presence.heard_ms, gateway.uplink_down_since_ms
-        if gateway.presence.is_active and gateway.uplink_up is False:
+        if _is_running(gateway.presence) and gateway.uplink_up is False:
             since = "" if since_ms is None else f" since {wording.clock(since_ms)}"
             text = f"{name} has not reached the settlement service{since}. Sales are kept until it does."
             remedy = f"Check the internet connection of {name}, and that the settlement service is running."
             yield Problem("uplink_down", severity, name, text, remedy)
-        elif not gateway.presence.is_active and int(gateway.serial) not in reported_elsewhere:
-            state = "has never been heard" if heard_ms is None else f"is silent since {wording.clock(heard_ms)}"
+        elif not _is_running(gateway.presence) and int(gateway.serial) not in reported_elsewhere:
+            state = "has never made contact" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
             remedy = f"Check the power and the network of {name}, and that its program is running."
             yield Problem("gateway_silent", severity, name, f"The gateway {name} {state}.", remedy)
 
 
+def _is_running(presence: Presence) -> bool:
+    return presence.is_active or presence.awaits_courier
+
+
 def _observer_problem(
-    holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording
+    holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
 ) -> Problem | None:
     own = holdings.certificate
-    on_site = (device for device in holdings.views.devices.all() if device.roles - {Role.MANAGER, Role.SETTLEMENT})
-    if Role.SETTLEMENT in own.roles or all(device.serial == own.serial for device in on_site):
+    on_site = (device for device in section.in_use if device.roles - {Role.MANAGER, Role.SETTLEMENT})
+    others = [section.devices[device.serial] for device in on_site if device.serial != own.serial]
+    if not others:
         return None
-    news = "no news of the others"
-    if section.newest_ms is not None:
-        news += f" since {wording.clock(section.newest_ms)}"
+    last_ms = _last_contact_ms(others, wording)
+    effect = "so this report may be out of date."
+    if last_ms is not None:
+        effect += f" Last contact with another device: {wording.clock(last_ms)}."
     if live is None:
-        code, text = "observer_stopped", f"{own.name} is not running, so this report has {news}."
-        remedy = "Start its program, or ask on a gateway."
-    elif not live["peers"]:
-        code, text = "observer_cut_off", f"{own.name} is linked to no device, so this report has {news}."
-        remedy = "Check its network, or ask on a gateway. The others may be working."
+        code, text = "observer_stopped", f"{own.name} is not running, {effect}"
+        remedy = "Start its program, or ask on a running gateway."
+    elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
+        code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
+        remedy = "Check its network, or ask on another device. The bars may be selling."
     elif catch_up := live.get("catch_up"):
         code, text = "observer_behind", f"{own.name} is catching up ({catch_up['percent']}%), so this report is old."
         remedy = "Wait until it has caught up."
     else:
         return None
     return Problem(code, Severity.WARNING, own.name, text, remedy)
+
+
+def _is_cut_off(own: DeviceCertificate, live: LiveStatus, others: Sequence[Presence]) -> bool:
+    if Role.SETTLEMENT in own.roles:
+        return not any(other.is_active for other in others)
+    return not live["peers"] and not any(other.awaits_courier for other in others)
+
+
+def _was_just_connected(live: LiveStatus, last_ms: int | None, wording: Wording) -> bool:
+    """A board without a battery resumes at the time at which it was switched off, so its clock alone cannot tell."""
+    return live.get("has_had_contact", True) and last_ms is not None and wording.now_ms - last_ms <= RECENT_MS
+
+
+def _no_recent_contact(holdings: Holdings, section: PresenceSection, wording: Wording) -> Problem | None:
+    """The observer may be connected to a gateway or the ledger, and still be cut off from every bar."""
+    own = holdings.certificate
+    bars = [section.devices[one.serial] for one in section.in_use if one.roles & SELLING and one.serial != own.serial]
+    last_ms = _last_contact_ms(bars, wording)
+    if last_ms is None or wording.now_ms - last_ms <= RECENT_MS or any(map(_is_running, bars)):
+        return None
+    text = f"{own.name} has had no update from any bar since {wording.clock(last_ms)}. Later sales would not show here."
+    remedy = "If the bars are open again, check their network. Otherwise there is nothing to do."
+    return Problem("no_recent_contact", Severity.WARNING, own.name, text, remedy)
+
+
+def _last_contact_ms(devices: Iterable[Presence], wording: Wording) -> int | None:
+    times = (device.heard_ms for device in devices)
+    return max((time_ms for time_ms in times if time_ms is not None and time_ms <= wording.now_ms), default=None)
 
 
 def _clones(holdings: Holdings) -> Iterator[Problem]:

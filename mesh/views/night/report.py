@@ -57,6 +57,10 @@ class Presence:
     """The time of its last sign of life; None if there never was one."""
     zone: str | None = None
     reached_by: Contact | None = None
+    courier_due_ms: int | None = None
+    """When the next update is expected, if only couriers bring them. None if a neighbour has seen the device fail."""
+    awaits_courier: bool = False
+    """True until `courier_due_ms`. It is then no problem if the device is not active."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,6 +266,8 @@ class Observer:
     is_running: bool
     newest_ms: int | None
     """The last time that it heard from another device, or of one."""
+    is_stale: bool = False
+    """True if a problem says that it has no recent updates, so that the report may be out of date."""
 
 
 @dataclass(frozen=True, slots=True)

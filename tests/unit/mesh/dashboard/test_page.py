@@ -11,8 +11,8 @@ import pytest
 from mesh.dashboard.page import render_page
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
-from mesh.views.night.report import EventTotals, MoneyPlaces, Observer
-from tests.night_reports import NOW_MS, bar, complete_night, festival_night, silence, troubled_night
+from mesh.views.night.report import DeviceState, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from tests.night_reports import HOUR_MS, NOW_MS, bar, complete_night, festival_night, silence, troubled_night
 
 HOSTILE = "\"'><script>&"
 
@@ -49,6 +49,30 @@ def test_only_a_complete_night_is_green(report, light):
     assert ("provisional" in text_of(page, "verdict")) == (light != "green")
 
 
+@pytest.mark.parametrize(
+    ("code", "light"),
+    [("observer_cut_off", "amber"), ("uplink_down", "amber"), ("dead_letters", "amber"), ("double_spend", "green")],
+)
+def test_complete_night_is_not_green_while_it_is_stale_or_a_device_has_a_fault(code, light):
+    report = replace(complete_night(), problems=(Problem(code, Severity.WARNING, "Gate", "Text.", "Remedy."),))
+    assert parse(report)[0].get("data-light") == light
+
+
+def test_yesterday_is_neither_green_nor_shown_as_current():
+    report = replace(complete_night(), unix_ms=NOW_MS + 20 * HOUR_MS)
+    assert parse(report)[0].get("data-light") == "plain"
+    stale = replace(report, observer=replace(report.observer, is_stale=True))
+    assert parse(stale).find(".//h1").text == "Last known: All 6 bars are in"
+
+
+def test_bars_that_await_a_courier_are_not_shown_as_silent():
+    forest = bar("Forest bar", "forest", DeviceState.SILENT)
+    forest = replace(forest, presence=replace(forest.presence, courier_due_ms=NOW_MS + 60_000, awaits_courier=True))
+    page = parse(replace(troubled_night(), devices=(forest,), problems=()))
+    assert "a courier is due by" in text_of(page, "devices") and "by courier" in text_of(page, "map")
+    assert "silent" not in text_of(page, "devices").lower()
+
+
 def test_a_stopped_observer_is_named_in_the_verdict():
     page = parse(replace(complete_night(), observer=Observer("Gate", "1", False, NOW_MS)))
     assert "Gate, which is not running" in text_of(page, "verdict")
@@ -78,8 +102,8 @@ def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
     assert len(parse(festival_night()).findall(".//*[@id='map']//g/g/title")) == 200 + 1
     text = text_of(parse(troubled_night()), "map")
     assert all(part in text for part in ("lag 12", "2 silent", "Phone 7", "carries 2 bars", "no known uplink"))
-    assert text.index("forest") < text.index("not linked to here") < text.index("main")
-    assert text.count("not linked to here") == 1
+    assert text.index("forest") < text.index("no connection") < text.index("main")
+    assert text.count("no connection") == 1
 
 
 @pytest.mark.parametrize("count", [1, 2, 8, 9, 24, 25, 200])

@@ -1,107 +1,31 @@
 """The presence of devices, as one observer derives it from heartbeats."""
 
-import random
-
 import pytest
 
-from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
-from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
 from mesh.entries.courier_pickup import Pickup, encode_pickup
-from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState
+from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, UplinkState
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
-from mesh.entries.wristband_record import key_id
-from mesh.views.device_views import DeviceViews
 from mesh.views.night.presence import presence_section
-from mesh.views.night.presence_problems import presence_problems
 from mesh.views.night.report import Contact, Courier, Link, Severity
-from mesh.views.night.wording import Wording
-from tests.factory import NOON_MS, LogWriter, Venue
-
-VENUE = Venue()
-GATE = VENUE.device("gate", Role.GATEWAY)
-SPARE_GATE = VENUE.device("spare gate", Role.GATEWAY)
-A, B, C = (VENUE.device(f"bar {letter}", Role.READER) for letter in "ABC")
-PHONE = bytes.fromhex("3f9a000000000000")
-HOUR_S = 3600
-TO_1970_S = -NOON_MS // 1000 + 1000
-
-
-def at(seconds):
-    return NOON_MS + 1000 * seconds
-
-
-def serial(device):
-    return device.certificate.serial
-
-
-def lost(device, age_s=3):
-    return PastContact(ContactType.LOST, key_id(device.certificate.log_key), age_s)
-
-
-def status(device, *peers, **fields):
-    backlog = {"entries": 2}
-    linked = [{"serial": str(serial(peer)), "zone": "x", "they_lack": backlog, "we_lack": backlog} for peer in peers]
-    return {"serial": str(serial(device)), "zone": "gate", "peers": linked, **fields}
-
-
-class Site:
-    """Logs, and the `Holdings` of an observer that has them all. `clocks` has the error of each clock in seconds."""
-
-    def __init__(self, observer=GATE, clocks=()):
-        self.certificate, self.clocks, self.logs = observer.certificate, dict(clocks), {}
-        self.settled = {}
-
-    def write(self, device, seconds, kind, body, lane=Lane.TELEMETRY):
-        time_ms, name = at(seconds + self.clocks.get(device.certificate.name, 0)), device.certificate.name
-        if (name, lane) not in self.logs:
-            known = [log for log in self.logs.values() if log.device is device]
-            self.logs[name, lane] = LogWriter(device, lane, number=len(self.logs), known=known, time_ms=time_ms)
-        log = self.logs[name, lane]
-        log.time_ms = time_ms
-        log.append(kind, body)
-        return log
-
-    def beat(self, device, seconds, *peers, next_s=600, knows_skew=True, **fields):
-        links = tuple(PeerLink(key_id(peer.certificate.log_key), 7) for peer in peers)
-        skew_s = self.clocks.get(device.certificate.name, 0) if knows_skew else 0
-        self.write(device, seconds, Kind.HEARTBEAT, Heartbeat(next_s, "north", skew_s, links=links, **fields).encode())
-
-    def restart(self, device):
-        for key in [key for key, log in self.logs.items() if log.device is device]:
-            self.logs[key, len(self.logs)] = self.logs.pop(key)
-
-    def settled_seq(self, log_id):
-        return self.settled.get(log_id, -1)
-
-    def load(self):
-        """Fold every entry twice, in random order."""
-        self.views, logs = DeviceViews(VENUE.root), self.logs.values()
-        self.views.devices.add(self.certificate)
-        self.geneses = {log.log_id: parse_genesis(log.entries[0], VENUE.root) for log in logs}
-        self.last_ms = {log.log_id: decode_entry(log.entries[-1]).time_ms for log in logs}
-        entries = 2 * [(log.log_id, entry) for log in logs for entry in log.entries[1:]]
-        random.Random(1).shuffle(entries)
-        for log_id, entry in (*((log.log_id, log.entries[0]) for log in logs), *entries):
-            self.views.fold(validate_batch(log_id, [entry]), self.geneses[log_id], None)
-        return self
-
-    def now_ms(self, seconds):
-        return at(seconds + self.clocks.get(self.certificate.name, 0))
-
-    def section(self, seconds, live=None):
-        return presence_section(self.load(), self.now_ms(seconds), live)
-
-    def active(self, seconds, live=None):
-        devices = self.section(seconds, live).devices
-        return {device.name for device in self.views.devices.all() if devices[device.serial].is_active}
-
-    def problems(self, seconds, live, *, is_complete=False):
-        section, wording = self.section(seconds, live), Wording(Currency("EUR", 2), self.now_ms(seconds))
-        problems = presence_problems(self, section, live, wording, is_complete=is_complete)
-        return {(problem.code, problem.subject, problem.severity) for problem in problems}
+from tests.factory import LogWriter
+from tests.presence_site import (
+    GATE,
+    HOUR_S,
+    PHONE,
+    SPARE_GATE,
+    TO_1970_S,
+    VENUE,
+    A,
+    B,
+    C,
+    Site,
+    at,
+    lost,
+    serial,
+    status,
+)
 
 
 def test_idle_bar_is_active_until_its_own_promise_is_overdue():
@@ -231,8 +155,12 @@ def test_latency_counts_each_tap_once_and_ignores_malformed_entries():
 @pytest.mark.parametrize("is_reached", [True, False])
 def test_running_gateway_knows_its_uplink_better_than_its_last_heartbeat(is_reached):
     site = Site(GATE)
-    site.beat(GATE, 0, uplink=UplinkState(30, 12))
-    (gateway,) = site.section(5, status(GATE, A, upstreams=[{"reached": is_reached}])).gateways
+    site.beat(GATE, 0, uplink=UplinkState(30 if is_reached else None, 12))
+    upstreams = [
+        {"upstream": "https://ledger:7443", "reached": is_reached, "trouble": "" if is_reached else "refused"},
+        {"upstream": "json+https://shop/taps", "reached": False, "trouble": "a backend is not the uplink"},
+    ]
+    (gateway,) = site.section(5, status(GATE, A, upstreams=upstreams)).gateways
     assert gateway.uplink_up is is_reached
 
 
@@ -243,7 +171,7 @@ def test_gateway_failure_blocks_only_without_another_uplink():
     assert site.problems(5, live) == {("uplink_down", "gate", Severity.WARNING)}
     failures = {("uplink_down", "gate", Severity.BLOCKING), ("gateway_silent", "spare gate", Severity.BLOCKING)}
     assert site.problems(60, live) == failures
-    assert site.problems(60, live, is_complete=True) == set()
+    assert site.problems(60, live, is_complete=True) == {(*failure[:2], Severity.WARNING) for failure in failures}
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,86 @@
+"""When a report says that it is out of date, and when a zone that couriers serve is overdue."""
+
+import pytest
+
+from mesh.entries.heartbeat import UplinkState
+from mesh.views.night.report import Severity
+from tests.presence_site import GATE, HOUR_S, SERVICE, SPARE_GATE, A, B, Site, at, lost, serial, status
+
+UP = UplinkState(None, 0)
+
+
+def codes(site, seconds, live, *, is_complete=True):
+    problems = site.problems(seconds, live, is_complete=is_complete)
+    assert not is_complete or all(severity is Severity.WARNING for *_, severity in problems)
+    return {code for code, *_ in problems}
+
+
+def switched_off(observer=GATE):
+    site = Site(observer)
+    site.beat(A, 0, GATE, next_s=10)
+    site.beat(GATE, 3, next_s=10, uplink=UP, contacts=(lost(A),))
+    return site
+
+
+def test_closing_routine_has_no_warning_but_the_next_day_has():
+    site = switched_off()
+    assert codes(site, 300, status(GATE)) == set()
+    assert codes(site, 300, status(GATE), is_complete=False) == {"observer_cut_off"}
+    assert codes(site, 20 * HOUR_S, status(GATE)) == {"observer_cut_off"}
+    assert codes(site, 20 * HOUR_S, status(GATE, A)) == set()
+
+
+def test_restarted_observer_is_cut_off_although_its_clock_resumed_where_it_stopped():
+    assert codes(switched_off(), 300, status(GATE, has_had_contact=False)) == {"observer_cut_off"}
+
+
+@pytest.mark.parametrize(
+    ("live", "code"), [(None, "observer_stopped"), (status(GATE, A, catch_up={"percent": 4}), "observer_behind")]
+)
+def test_complete_night_keeps_the_observers_warnings(live, code):
+    assert codes(switched_off(), 60, live) == {code}
+
+
+def test_gateways_that_reach_only_each_other_are_stale():
+    site = switched_off()
+    site.beat(SPARE_GATE, 20 * HOUR_S, GATE, uplink=UP)
+    assert codes(site, 20 * HOUR_S, status(GATE, SPARE_GATE)) == {"no_recent_contact"}
+
+
+def test_ledger_is_stale_without_its_gateways_or_without_their_bars():
+    site, live = switched_off(SERVICE), status(SERVICE)
+    assert codes(site, 10, live) == set()
+    assert codes(site, 10, None) == {"observer_stopped"}
+    assert codes(site, 20 * HOUR_S, live) == {"observer_cut_off", "gateway_silent"}
+    site.beat(GATE, 20 * HOUR_S, uplink=UP)
+    assert codes(site, 20 * HOUR_S, live) == {"no_recent_contact"}
+
+
+def forest(observer=GATE):
+    site = Site(observer, courier_zones=(("forest", 30),))
+    site.beat(GATE, 0, next_s=10, zone="gate", uplink=UP)
+    site.beat(A, 0, B, next_s=10, zone="forest")
+    site.beat(B, 0, A, next_s=10, zone="forest")
+    return site
+
+
+def test_courier_zone_is_overdue_only_after_its_interval():
+    site, live = forest(), status(GATE)
+    for seconds, is_in_time in ((29 * 60, True), (31 * 60, False)):
+        bar = site.section(seconds, live).devices[serial(A)]
+        assert (bar.is_active, bar.awaits_courier, bar.courier_due_ms) == (False, is_in_time, at(30 * 60))
+        assert codes(site, seconds, live, is_complete=False) == (set() if is_in_time else {"observer_cut_off"})
+
+
+def test_bar_that_failed_before_the_courier_left_is_not_excused():
+    site = forest()
+    site.beat(A, 60, next_s=10, zone="forest", contacts=(lost(B, 30),))
+    devices = site.section(600, status(GATE)).devices
+    assert (devices[serial(A)].awaits_courier, devices[serial(B)].awaits_courier) == (True, False)
+
+
+def test_observer_in_a_courier_zone_waits_for_other_zones_but_not_for_its_own():
+    site, live = forest(A), status(A, zone="forest")
+    devices = site.section(600, live).devices
+    assert (devices[serial(GATE)].awaits_courier, devices[serial(B)].awaits_courier) == (True, False)
+    assert codes(site, 600, live, is_complete=False) == set()
