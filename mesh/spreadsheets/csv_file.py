@@ -17,6 +17,7 @@ _DECLARATION: Final = re.compile(r'"?sep=([^\w"\r\n])"?[,;\t ]*(?:\r\n|\r|\n)', 
 """Excel's first line that names the separator. Excel does not show it as a row."""
 _TEXT_FORMULA: Final = re.compile(r'="([^"]*)"')
 """The notation with which exports keep Excel from dropping leading zeros."""
+_MARKDOWN_RULE: Final = re.compile(r"[\s:]*-[-\s:]*")
 _SAMPLE_CHARS: Final = 64 * 1024
 _LINES_PER_ROW_MAX: Final = 10
 """Allowance for empty lines and multi-line cells."""
@@ -40,6 +41,8 @@ def read_csv(text: str, separator: str) -> Grid:
     check_size(max(text.count("\n"), text.count("\r")) // _LINES_PER_ROW_MAX, 0)
     spreadsheet_rows: dict[int, int] = {}
     rows = filled_rows(_records(text, separator, spreadsheet_rows))
+    if separator == "|":
+        rows = [row for row in rows if not _MARKDOWN_RULE.fullmatch("".join(row[1]))]
     if '="' in text:
         rows = [(line, [_unwrap(cell) for cell in cells]) for line, cells in rows]
     is_all_quoted = text.count('","') >= sum(len(cells) - 1 for _, cells in rows)

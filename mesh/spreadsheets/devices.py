@@ -15,8 +15,8 @@ from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
-from mesh.spreadsheets.sections import SkippedRows, find_headings, total_subject
-from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, format_problems, read_sheet, suggestion
+from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, find_headings, total_subject
+from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, read_sheet, suggestion
 
 COLUMNS: Final = ("name", "roles", "zone")
 _REQUIRED: Final = ("name", "roles")
@@ -35,18 +35,13 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
         sheet.check_length(JOIN_DEVICES_MAX, "devices")
     except BadSheet as error:
         raise _list_error(str(error)) from error
-    problems: list[str] = []
+    skipped = SkippedRows(sheet)
+    rows, unusable = _device_rows(sheet, skipped), skipped.unusable_cells()
+    skipped.report(note)
+    problems = list(unusable.values())
     assignments: list[DeviceAssignment] = []
     seen: dict[str, tuple[str, int]] = {}
-    (headings, remarks), skipped = find_headings(sheet, "name"), SkippedRows(sheet)
-    for line, cells in sheet.rows:
-        texts = sheet.texts(cells)
-        if line in headings or line in remarks:
-            skipped.add("for lack of a role, as a heading or remark", line, (headings.get(line) or remarks[line]))
-            continue
-        if total_subject(texts["name"]) is not None and not any(role in texts["roles"].lower() for role in _ROLES):
-            skipped.add("as a total", line, texts["name"])
-            continue
+    for line, cells, texts in rows:
         assignment, row_problems = _parse_row(texts, zones, suggest=len(problems) < PROBLEMS_SHOWN_MAX)
         if (width_error := sheet.misfit(cells)) is not None:
             row_problems.insert(0, width_error)
@@ -55,9 +50,8 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
             row_problems.append(
                 f"{quoted(assignment.name)} could be confused with {quoted(other)} in {sheet.place(first)}"
             )
-        problems += [f"{sheet.place(line)}: {problem}" for problem in row_problems]
+        problems += [f"{sheet.place(line)}: {problem}" for problem in row_problems if line not in unusable]
         assignments.append(assignment)
-    skipped.report(note)
     if not assignments:
         problems.append("the list has no devices")
     if len(assignments) > JOIN_DEVICES_MAX:
@@ -65,6 +59,21 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
     if problems:
         raise _list_error(format_problems(problems))
     return assignments
+
+
+def _device_rows(sheet: Sheet, skipped: SkippedRows) -> list[tuple[int, list[str], dict[str, str]]]:
+    """Return the line, cells and texts of each row that is neither a heading nor a total."""
+    rows = []
+    headings, remarks = find_headings(sheet, "name")
+    for line, cells in sheet.rows:
+        texts = sheet.texts(cells)
+        if line in headings or line in remarks:
+            skipped.add("for lack of a role, as a heading or remark", line, (headings.get(line) or remarks[line]))
+        elif total_subject(texts["name"]) is not None and not any(role in texts["roles"].lower() for role in _ROLES):
+            skipped.add(AS_TOTAL, line, texts["name"])
+        else:
+            rows.append((line, cells, texts))
+    return rows
 
 
 def _parse_row(texts: Mapping[str, str], zones: Sequence[str], *, suggest: bool) -> tuple[DeviceAssignment, list[str]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from mesh.errors import LocalError
 from mesh.limits import TABLE_CELLS_MAX, TABLE_COLUMNS_MAX, TABLE_ROWS_MAX
@@ -17,6 +17,12 @@ Note: TypeAlias = Callable[[str], None]
 """Receives one complete sentence for each thing that a parser assumed or did not use."""
 
 _QUOTED_CHARS_MAX: Final = 80
+_ERROR_VALUE: Final = re.compile(
+    r"#(?:N/A|N/D|N/B|NV|ERROR!|¿?(?:NAME|NOM|NOME|NOMBRE|NAAM)\?|¡?(?:DIV/0|DELING\.DOOR\.0|DEEL/0|REF|BEZUG|VERW|RIF|"
+    r"VALUE|WERT|VALEUR|VALORE?|WAARDE|NUM|NÚM|ZAHL|NOMBRE|GETAL|NULL?O?|LEEG|SPILL|ÜBERLAUF|CALC|KALK)!)|"
+    r"(?:Err|Fehler|Fout) ?: ?[57][0-9]{2}"
+)
+"""The error values of Excel, Google Sheets and LibreOffice, in the languages of the column synonyms."""
 
 
 def ignore_note(sentence: str) -> None:
@@ -25,6 +31,17 @@ def ignore_note(sentence: str) -> None:
 
 class BadSheet(LocalError):
     """The file cannot be decoded, is too large, or has an invalid header."""
+
+
+class CellProblem(NamedTuple):
+    """Why a cell cannot be used, and what to do about it."""
+
+    cause: str
+    remedy: str
+
+
+def error_value(text: str) -> CellProblem:
+    return CellProblem(f"the cell has the error {quoted(text)}", "correct its formula, or enter the value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +59,13 @@ class Grid:
     """The name of the worksheet."""
     hidden: frozenset[int] = frozenset()
     """The rows that the worksheet hides or filters out."""
+    problems: Mapping[tuple[int, int], CellProblem] = field(default_factory=dict)
+    """The cells that the workbook marks as unusable, by row number and column index."""
+
+    def problem(self, line: int, cells: Sequence[str], index: int) -> CellProblem | None:
+        """Return why a cell cannot be used. In CSV, or after pasting values, only its text marks an error."""
+        text = cell_at(cells, index)
+        return self.problems.get((line, index)) or (error_value(text) if _ERROR_VALUE.fullmatch(text) else None)
 
     def row(self, line: int) -> int:
         """Return the row in which a spreadsheet shows a line."""
@@ -78,6 +102,15 @@ def check_size(row_count: int, cell_count: int) -> None:
 def cell_at(cells: Sequence[str], index: int) -> str:
     """Return a cell without surrounding spaces, or an empty string beyond the end of the row."""
     return cells[index].strip() if index < len(cells) else ""
+
+
+def column_letters(index: int) -> str:
+    """Return a column's name in a spreadsheet.
+
+    >>> column_letters(0), column_letters(27)
+    ('A', 'AB')
+    """
+    return (column_letters(index // 26 - 1) if index >= 26 else "") + chr(ord("A") + index % 26)
 
 
 def single_line(text: str) -> str:

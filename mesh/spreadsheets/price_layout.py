@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
+from statistics import fmean, median
 from typing import Final
 
 from mesh.core.currency import BadAmount, Currency
@@ -18,9 +19,12 @@ from mesh.limits import PRODUCT_NAME_CHARS_MAX
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import Note, cell_at, single_line
 from mesh.spreadsheets.sections import (
+    AS_TOTAL,
+    NOT_ON_SALE,
     USUAL_HEADINGS,
     SkippedRows,
     find_headings,
+    is_average,
     is_subtotal,
     total_subject,
     undecorated,
@@ -39,6 +43,10 @@ _INACTIVE: Final = frozenset({"archived", "draft", "inactive", "disabled"})
 _OPEN_PRICE: Final = frozenset({"variable", "variabel", "open", "open price"})
 _EXPORT_UNUSED_MIN: Final = 4
 """Unused columns that mark a file as an export, in which a row without a price is not an oversight."""
+_STATISTIC: Final = re.compile(
+    r"(?:mean|median|moyenne|media|schnitt|ø|min|max|minimum|maximum|lowest|highest)(?: price| preis)?"
+)
+"""Labels that may also be names, such as the size `Moyenne`."""
 _ROOT_CATEGORY: Final = re.compile(r"(?:All|Alle|Tous|Tout) / ")
 
 
@@ -57,14 +65,15 @@ def without_needless_variations(sheet: Sheet) -> Sheet:
     return sheet.without(*_VARIATIONS) if _is_own_format(sheet) and len(set(names)) == len(names) else sheet
 
 
-def product_records(sheet: Sheet, vat_flags: Mapping[int, str], currency: Currency, note: Note) -> list[Record]:
+def product_records(
+    sheet: Sheet, vat_flags: Mapping[int, str], currency: Currency, skipped: SkippedRows, note: Note
+) -> list[Record]:
     """Return the rows that are products, with the names and categories that the layout gives them."""
     records = [Record(line, cells, sheet.texts(cells)) for line, cells in sheet.rows]
     for record in records:
         record.texts["product"] = single_line(record.texts["product"])
         if vat_flags:
             record.texts["vat"] = flagged_rate(record.cells, vat_flags)
-    skipped = SkippedRows(sheet)
     records = _merge_variations(records, skipped)
     records = _apply_sections(sheet, records, currency, skipped)
     records = _on_sale(sheet, records, skipped)
@@ -111,7 +120,7 @@ def _apply_sections(sheet: Sheet, records: Sequence[Record], currency: Currency,
         elif record.line in remarks:
             skipped.add("as a remark", record.line, remarks[record.line])
         elif totals.is_total(record):
-            skipped.add("as a total", record.line, record.texts["product"])
+            skipped.add(AS_TOTAL, record.line, record.texts["product"])
         else:
             record.texts["category"] = record.texts.get("category") or category
             kept.append(record)
@@ -119,41 +128,48 @@ def _apply_sections(sheet: Sheet, records: Sequence[Record], currency: Currency,
 
 
 class _Totals:
-    """Running sums of the prices, which tell the row `Total drinks` from the cocktail `Total Eclipse`."""
+    """The prices so far, which tell the row `Total drinks` from the cocktail `Total Eclipse`."""
 
     def __init__(self, currency: Currency) -> None:
         self._currency = currency
-        self._sums = [0]
-        """The sum of the first n prices, for each n."""
+        self._prices: list[int] = []
         self._section_start = self._last_total = 0
         self._subjects = {"", *USUAL_HEADINGS}
         self._rates: set[str] = set()
         """The VAT rates so far. A row that repeats one is a product, even if its price happens to be a sum."""
 
     def begin_section(self, name: str) -> None:
-        self._section_start = len(self._sums) - 1
+        self._section_start = len(self._prices)
         self._subjects.add(words_of(name))
 
     def is_total(self, record: Record) -> bool:
-        """Return True if the row is a total. Otherwise add its price to the sums."""
-        price, count = 0, len(self._sums) - 1
+        """Return True if the row is a total, an average or a similar figure. Otherwise record its price."""
+        price = 0
         with suppress(BadAmount):
             price = parse_amount(record.texts["price"], self._currency)
         label = record.texts["product"] or next(filter(str.strip, record.cells))
         subject = total_subject(label)
         starts = (0, self._section_start, self._last_total)
-        adds_up = price > 0 and any(
-            self._sums[-1] - self._sums[start] == price for start in starts if count > start + 1
+        groups = [self._prices[start:] for start in starts if price and len(self._prices) > start + 1]
+        may_be_label = record.texts.get("vat", "") not in self._rates
+        is_labelled = not record.texts["product"] or (subject is not None and may_be_label)
+        is_sum = is_labelled and price in map(sum, groups)
+        is_statistic = (
+            may_be_label
+            and (is_average(label) or _STATISTIC.fullmatch(words_of(label[:100])))
+            and any(_is_statistic(price, group) for group in groups)
         )
-        has_known_rate = record.texts.get("vat", "") in self._rates
-        is_labelled = not record.texts["product"] or (subject is not None and not has_known_rate)
-        if subject in self._subjects or is_subtotal(label) or (adds_up and is_labelled):
-            self._last_total = count
+        if subject in self._subjects or is_subtotal(label) or is_sum or is_statistic:
+            self._last_total = len(self._prices)
             return True
-        self._sums.append(self._sums[-1] + price)
+        self._prices.append(price)
         self._subjects.add(words_of(record.texts.get("category", "")[:100]))
         self._rates |= {record.texts.get("vat", "")} - {""}
         return False
+
+
+def _is_statistic(price: int, prices: Sequence[int]) -> bool:
+    return any(abs(figure - price) < 1 for figure in (fmean(prices), median(prices), min(prices), max(prices)))
 
 
 def _on_sale(sheet: Sheet, records: Sequence[Record], skipped: SkippedRows) -> list[Record]:
@@ -164,7 +180,7 @@ def _on_sale(sheet: Sheet, records: Sequence[Record], skipped: SkippedRows) -> l
         name, price = record.texts["product"], record.texts["price"]
         active, archived, pricing = (record.texts.get(key, "").lower() for key in ("active", "archived", "open price"))
         if parse_flag(active) is False or active in _INACTIVE or parse_flag(archived):
-            skipped.add("as not on sale", record.line, name)
+            skipped.add(NOT_ON_SALE, record.line, name)
         elif price.lower() in _OPEN_PRICE or pricing in _OPEN_PRICE or parse_flag(pricing):
             skipped.add("for lack of a fixed price", record.line, name)
         elif not price and (is_export or (not name and not any(sheet.texts(record.cells).values()))):

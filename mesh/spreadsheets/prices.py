@@ -22,12 +22,13 @@ from mesh.limits import PRICE_HOURS_MAX, PRODUCT_NAME_CHARS_MAX, PRODUCTS_MAX
 from mesh.spreadsheets import vat
 from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
 from mesh.spreadsheets.price_layout import EXPORT_COLUMNS, Record, product_records, without_needless_variations
-from mesh.spreadsheets.sections import HEADING_HINT, lone_text
+from mesh.spreadsheets.sections import HEADING_HINT, SkippedRows, lone_text
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 from mesh.spreadsheets.split_cells import find_split_cells
 from mesh.spreadsheets.values import is_blank, is_unusual_amount, parse_amount, parse_flag, parse_time_range
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
+_AMOUNT_COLUMNS: Final = ("price", "staff", "deposit")
 
 
 class BadPrices(LocalError):
@@ -63,18 +64,21 @@ def read_prices(
     try:
         sheet = find_table(data, COLUMNS, COLUMNS[:2], note, EXPORT_COLUMNS)
         sheet.check_length(PRODUCTS_MAX, "products")
-        _check_currency(sheet, currency)
         sheet = without_needless_variations(vat.without_tax_names(sheet))
         hours = _time_columns(sheet, note)
+        for index in (*(sheet.columns[name] for name in _AMOUNT_COLUMNS if name in sheet.columns), *hours):
+            _check_currency(sheet, sheet.headings[index], currency)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     vat_flags = vat.flag_columns(sheet, note)
     sheet.note_columns(note, also_used={*hours, *vat_flags})
-    records = product_records(sheet, vat_flags, currency, note)
+    skipped = SkippedRows(sheet)
+    records = product_records(sheet, vat_flags, currency, skipped, note)
+    unusable = skipped.unusable_cells({*hours, *vat_flags})
     _check_count(len(records))
     split_lines = find_split_cells(replace(sheet, rows=[(r.line, r.cells) for r in records]), hours, currency, note)
     parser = _RowParser(sheet, currency, hours, vat.fraction_columns(sheet, note), note)
-    problems: list[str] = []
+    problems = [*unusable.values(), *vat.amount_columns(sheet, [r.texts for r in records], currency)]
     rows: list[PriceRow] = []
     lines: dict[str, int] = {}
     for record in records:
@@ -84,7 +88,9 @@ def read_prices(
         first = lines.setdefault(row.name.casefold(), record.line)
         if first != record.line and row.name:
             row_problems.append(f"{quoted(row.name)} duplicates {sheet.place(first)}")
-        problems += [f"{sheet.place(record.line)}: {problem}" for problem in row_problems]
+        problems += [
+            f"{sheet.place(record.line)}: {problem}" for problem in row_problems if record.line not in unusable
+        ]
         rows.append(row)
     if not rows:
         problems.append("the list has no products")
@@ -107,9 +113,8 @@ def _check_count(count: int) -> None:
         raise _list_error(f"the list has {count} products; the limit is {PRODUCTS_MAX}")
 
 
-def _check_currency(sheet: Sheet, currency: Currency) -> None:
-    """Raise `BadSheet` if the heading of the prices names another currency, as in `Price (USD)`."""
-    heading = sheet.headings[sheet.columns["price"]]
+def _check_currency(sheet: Sheet, heading: str, currency: Currency) -> None:
+    """Raise `BadSheet` if the heading of an amount column names another currency, as in `Price (USD)`."""
     named = {
         code
         for word in re.findall(r"[a-z]{3,}|[^\w\s]", heading.lower())
@@ -192,7 +197,8 @@ class _RowParser:
         try:
             amount = parse_amount(text, self.currency)
         except BadAmount as error:
-            problems.append(str(error))
+            has_format = self.sheet.source.name and re.search(r"\d", text) and re.search(r"[^\d\s.,:-]", text)
+            problems.append(f"{error} (the cell's number format counts too)" if has_format else str(error))
             return None
         if is_unusual_amount(text):
             self.note(f"{text!r} in {self.sheet.place(record.line)} is read as {self.currency.format(amount)}.")

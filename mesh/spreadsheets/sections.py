@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
@@ -16,12 +16,16 @@ from mesh.spreadsheets.grid import Note, cell_at, quoted
 from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet
 
 HEADING_HINT: Final = "if it is a heading, end it with a colon"
+AS_TOTAL: Final = "as a total"
+NOT_ON_SALE: Final = "as not on sale"
 
 _TOTAL: Final = (
     "(?:(?:sub|grand|sous) ?)?total(?:s|e| general| ttc)?|(?:zwischen|gesamt|end)?summe|gesamt(?:betrag)?|insgesamt|"
     "somme|totaux|(?:sub|eind)?totaal|suma"
 )
 _TOTAL_LABEL: Final = re.compile(rf"(?:{_TOTAL}|sum)(?: (.*))?|(.*?) (?:{_TOTAL}|ergebnis)")
+_AVERAGE: Final = "average|avg|durchschnitt(?:spreis)?|mittelwert|prix moyen|gemiddelde|promedio|precio medio"
+_AVERAGE_LABEL: Final = re.compile(rf"(?:{_AVERAGE})(?: (?:price|preis)| (.*))?|(.*?) (?:average|mittelwert)")
 _SUBTOTAL: Final = re.compile(r"\b(?:(?:sub|sous) ?totaa?le?|(?:zwischen|gesamt)summe)\b")
 _DECORATION: Final = "-=*#_~:\u2013\u2014 "
 _ABBREVIATION_CHARS_MAX: Final = 3
@@ -46,6 +50,11 @@ class SkippedRows:
         """Record a row. `reason` completes the sentence `Skipped ...`, and `label` is the row's name."""
         self._rows.setdefault(reason, []).append((line, label))
 
+    def unusable_cells(self, also_used: Collection[int] = ()) -> dict[int, str]:
+        """Return :meth:`Sheet.unusable_cells`, except for the rows that are skipped whatever their other cells hold."""
+        ignored = {line for reason in (AS_TOTAL, NOT_ON_SALE) for line, _ in self._rows.get(reason, ())}
+        return self.sheet.unusable_cells(ignored, also_used)
+
     def report(self, note: Note) -> None:
         for reason, rows in self._rows.items():
             shown = [
@@ -59,11 +68,18 @@ class SkippedRows:
 def total_subject(text: str) -> str | None:
     """Return what a label such as `Total drinks` sums up: empty for a bare `Subtotal:`, and None for other text.
 
+    An average counts as a total.
+
     >>> [total_subject(text) for text in ("Grand total:", "Summe Getränke", "Dim sum")]
     ['', 'getranke', None]
     """
-    match = _TOTAL_LABEL.fullmatch(words_of(text[:100]))
+    words = words_of(text[:100])
+    match = _TOTAL_LABEL.fullmatch(words) or _AVERAGE_LABEL.fullmatch(words)
     return None if match is None else match[1] or match[2] or ""
+
+
+def is_average(text: str) -> bool:
+    return _AVERAGE_LABEL.fullmatch(words_of(text[:100])) is not None
 
 
 def is_subtotal(text: str) -> bool:

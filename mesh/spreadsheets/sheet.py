@@ -6,13 +6,14 @@ import difflib
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Final
 
 from mesh.core.device_name import plain_name
 from mesh.spreadsheets.columns import match_columns
 from mesh.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
 from mesh.spreadsheets.encoding import decode_list, repair_accents
-from mesh.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, ignore_note, quoted
+from mesh.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, column_letters, ignore_note, quoted
 from mesh.spreadsheets.workbook import is_workbook, read_workbook
 
 __all__ = ["BadSheet", "Note", "Sheet", "find_table", "format_problems", "ignore_note", "read_sheet"]
@@ -54,6 +55,17 @@ class Sheet:
             return None
         found = max(filled, min(len(cells), self.width))
         return f"expected {self.width} cells as in {self.place(self.header)}, found {found}"
+
+    def unusable_cells(self, ignored_lines: Collection[int], also_used: Collection[int] = ()) -> dict[int, str]:
+        """Return a message, by line, for each row with an error or a missing result in a column that is used."""
+        messages: dict[int, str] = {}
+        indexes = sorted({*self.columns.values(), *also_used})
+        for line, cells in self.rows:
+            for index in () if line in ignored_lines else indexes:
+                if problem := self.source.problem(line, cells, index):
+                    column = f"column {column_letters(index)} ({quoted(self.headings[index])})"
+                    messages.setdefault(line, f"{self.place(line)}: {problem.cause} in {column}: {problem.remedy}")
+        return messages
 
     def place(self, line: int) -> str:
         """Return how a message refers to a row."""
@@ -187,6 +199,8 @@ class _HeaderSearch:
             and (alike := [column for column in missing if abs(len(column) - len(name)) <= 2])
             and (close := difflib.get_close_matches(name, alike, n=1, cutoff=_MISSPELT))
         ]
+        if problems or not found.keys() >= {*(self.required or self.known[:1])}:
+            self._refuse_spaces(sheet.source)
         if not problems and self.score(sheet.source) == (0, 0, 0):
             example = self.required or self.known
             raise BadSheet(
@@ -205,6 +219,19 @@ class _HeaderSearch:
                 replace(sheet, columns=columns).note_columns(note, matched)
             raise BadSheet(format_problems([f"{place}: {problem}" for problem in problems]))
         return columns
+
+    def _refuse_spaces(self, grid: Grid) -> None:
+        """Raise `BadSheet` if the list has its header in a single cell, with only spaces between the headings."""
+        if self.score(grid)[1] > 1:
+            return
+        for (line, cells), (_, below) in pairwise(grid.rows[: _ROWS_ABOVE_MAX + 2]):
+            words = cells[0].split() if len(_trimmed(cells)) == 1 else []
+            required, known, _ = self._score(words)
+            if known > 1 and required == len(self.required) and len(below[0].split()) > 1:
+                raise BadSheet(
+                    f"{grid.place(line)}: only spaces separate the columns: put a semicolon between the cells of each "
+                    f"row, as in {';'.join(self.required or self.known)}"
+                )
 
 
 def _split_text(text: str, search: _HeaderSearch, note: Note) -> Grid:

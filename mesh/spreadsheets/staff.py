@@ -15,6 +15,7 @@ from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted, single_line
 from mesh.spreadsheets.sections import (
+    AS_TOTAL,
     HEADING_HINT,
     SkippedRows,
     is_decorated,
@@ -58,12 +59,14 @@ def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
     except BadSheet as error:
         raise _list_error(str(error)) from error
     sheet.note_columns(note)
-    problems: list[str] = []
+    skipped = SkippedRows(sheet)
+    people, unusable = _people(sheet, skipped, note), skipped.unusable_cells()
+    problems = list(unusable.values())
     rows: list[StaffRow] = []
     lines: dict[str, int] = {}
     padded: list[int] = []
     overlong: list[int] = []
-    for line, cells, name in _people(sheet, note):
+    for line, cells, name in (person for person in people if person[0] not in unusable):
         place, pin = sheet.place(line), sheet.texts(cells).get("pin", "")
         digits = _PIN.fullmatch(pin)
         person = StaffRow(name, digits[1].zfill(PIN_DIGITS_MIN) if digits else "")
@@ -87,7 +90,7 @@ def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
         note(f"A short PIN gets leading zeros, which spreadsheets drop: {sheet.places(padded)}.")
     if overlong:
         note(f"Cells beyond the last column are not used: {sheet.places(overlong)}.")
-    if not rows:
+    if not people:
         problems.append("the list has no staff")
     if len(rows) > STAFF_MAX:
         problems.insert(0, f"the list has {len(rows)} people; the limit is {STAFF_MAX}")
@@ -114,10 +117,10 @@ def _find_list(data: bytes, note: Note) -> Sheet:
     return sheet.without(*_NAME_PARTS)
 
 
-def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
+def _people(sheet: Sheet, skipped: SkippedRows, note: Note) -> list[tuple[int, list[str], str]]:
     """Return the line, cells and full name of each row that is neither a heading nor a total."""
     people = []
-    headings, skipped = _find_headings(sheet, note), SkippedRows(sheet)
+    headings = _find_headings(sheet, note)
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
         name = single_line(" ".join(filter(None, map(texts.get, ("first name", "name", "last name")))))
@@ -127,7 +130,7 @@ def _people(sheet: Sheet, note: Note) -> list[tuple[int, list[str], str]]:
         elif name and lone_text(cells) == name and is_remark(name):
             skipped.add("as a remark", line, name)
         elif subject is not None and (not subject or subject[0].isdigit() or _GROUP_WORDS.search(subject)):
-            skipped.add("as a total", line)
+            skipped.add(AS_TOTAL, line)
         else:
             people.append((line, cells, name))
     skipped.report(note)

@@ -6,6 +6,7 @@ empty `bar` repeats the one above it.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -14,11 +15,12 @@ from mesh.core.device_name import check_device_name, folded_name
 from mesh.errors import LocalError
 from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
 from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
-from mesh.spreadsheets.sections import SkippedRows, lone_text, total_subject, undecorated
+from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, lone_text, total_subject, undecorated
 from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, read_sheet, suggestion
 from mesh.spreadsheets.values import DASHES, is_ambiguous, is_blank, parse_number
 
 COLUMNS: Final = ("bar", "product", "number")
+_PIECES: Final = re.compile(r"(?i)(?<=[0-9])\s*(?:x|pcs?|pces?|pieces|pièces|units|ea|stk?|stck|stück|stuks)\.?$")
 
 
 class BadStock(LocalError):
@@ -38,11 +40,13 @@ def read_stock(
         raise _list_error(str(error)) from error
     numbers = {name.casefold(): number for name, number in products.items()}
     spellings = {folded_name(bar): bar for bar in reversed(bars)}
-    problems: list[str] = []
     quantities: dict[tuple[str, int], int] = {}
     lines: dict[tuple[str, int], int] = {}
     split_lines = _split_thousands(sheet, note)
-    for line, cells, texts in _delivery_rows(sheet, numbers, spellings, note):
+    skipped = SkippedRows(sheet)
+    rows, unusable = _delivery_rows(sheet, numbers, spellings, skipped, note), skipped.unusable_cells()
+    problems = list(unusable.values())
+    for line, cells, texts in (row for row in rows if row[0] not in unusable):
         bar = spellings.setdefault(folded_name(texts["bar"]), texts["bar"])
         product, number = numbers.get(texts["product"].casefold()), _parse_quantity(texts["number"])
         problem = split_lines.get(line) or sheet.misfit(cells) or check_device_name(bar)
@@ -67,10 +71,10 @@ def read_stock(
 
 
 def _delivery_rows(
-    sheet: Sheet, products: Mapping[str, int], bars: Mapping[str, str], note: Note
+    sheet: Sheet, products: Mapping[str, int], bars: Mapping[str, str], skipped: SkippedRows, note: Note
 ) -> list[tuple[int, list[str], dict[str, str]]]:
     """Return each row's line, cells and texts, without headings and totals, and with empty bars filled in."""
-    rows, skipped = [], SkippedRows(sheet)
+    rows = []
     repeated: list[int] = []
     bar_above, quantity_count = "", 0
     for line, cells in sheet.rows:
@@ -78,13 +82,13 @@ def _delivery_rows(
         label = texts["product"] or texts["bar"]
         is_product = texts["product"].casefold() in products
         if not is_product and (total_subject(label) is not None or total_subject(texts["bar"]) == ""):
-            skipped.add("as a total", line, label)
+            skipped.add(AS_TOTAL, line, label)
         elif not is_product and not texts["number"] and (heading := lone_text(cells)) is not None:
             skipped.add("as a heading", line, heading)
             # A heading that names a bar applies to the rows below it. Another text in that column ends the bar above.
             bar_above = bars.get(folded_name(undecorated(heading)), "" if texts["bar"] else bar_above)
         elif is_product and total_subject(texts["bar"]) == "" and folded_name(texts["bar"]) not in bars:
-            skipped.add("as a total", line, label)
+            skipped.add(AS_TOTAL, line, label)
         else:
             if bar_above and not texts["bar"]:
                 repeated.append(line)
@@ -105,7 +109,7 @@ def _parse_quantity(text: str) -> int | None:
     """Parse a signed quantity. Return None if it is malformed, ambiguous or too large."""
     if is_blank(text):
         return 0
-    text = half_width(text)
+    text = _PIECES.sub("", half_width(text))
     digits = text.lstrip(f"+{DASHES}")
     number = parse_number(digits.lstrip()) if len(text) - len(digits) <= 1 else None
     if number is None or number > STOCK_NUMBER_MAX or number % 1:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
+from functools import cache
 from typing import Final
 
-from mesh.core.currency import BadAmount, Currency, half_width
+from mesh.core.currency import CURRENCY_SYMBOLS, BadAmount, Currency, half_width
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import quoted
 
@@ -18,6 +19,16 @@ _NUMBER: Final = re.compile(
     rf"(?:(?P<point>[.,])(?:(?P<decimals>[0-9]+)|[{DASHES}]{{1,2}}))?"
 )
 _SCIENTIFIC: Final = re.compile(r"[0-9](?:[.,][0-9]{1,15})?[Ee][+-]0?[0-9]")
+_MORE_SYMBOLS: Final = {
+    code: symbols
+    for code, *symbols in map(
+        str.split,
+        """AED د.إ dh; ARS $; BAM km; BGN лв. лв; CHF fr sfr; CLP $; CNY 元; COP $; EGP £; GEL ₾; HUF ft; IDR rp; ILS ₪;
+        INR rs rs.; JPY 円; KES ksh; KZT ₸; MAD dh; MYR rm; NGN ₦; PEN s/ s/.; PHP ₱; RON lei; RSD din. дин.; RUB ₽ р.;
+        THB ฿; TRY ₺ tl; TWD $ nt$; UAH ₴ грн грн.; UYU $; VND ₫; XAF fcfa; XOF cfa; ZAR r""".split(";"),
+    )
+}
+"""Symbols that spreadsheets add to amounts, besides those that registers accept."""
 _FREE: Final = frozenset({"free", "gratis", "kostenlos", "frei", "gratuit", "offert"})
 _YES: Final = frozenset({"y", "yes", "true", "1", "x", "j", "ja", "wahr", "o", "oui", "vrai"})
 _NO: Final = frozenset({"n", "no", "false", "0", "nein", "falsch", "non", "faux"})
@@ -63,7 +74,7 @@ def parse_amount(text: str, currency: Currency) -> int:
         raise BadAmount(f"{text!r} is a formula without a result: recalculate the file in the spreadsheet and save it")
     if words_of(text) in _FREE:
         return 0
-    bare = currency.strip_symbol(half_width(text).strip())
+    bare = _symbols(currency.code).sub("", half_width(text).strip())
     parts = re.fullmatch(rf"([0-9]+)(?: ?{currency.symbol_pattern} ?| )([0-9]{{2}})", bare)
     if parts and currency.exponent == 2:
         bare = f"{parts[1]}.{parts[2]}"
@@ -75,6 +86,15 @@ def parse_amount(text: str, currency: Currency) -> int:
     if len(f"{number:f}".partition(".")[2].rstrip("0")) > currency.exponent:
         raise BadAmount(f"{text!r} is not an amount of {currency.code}: round it to {currency.exponent} decimals")
     return currency.parse(f"{number:.{currency.exponent}f}")
+
+
+@cache
+def _symbols(code: str) -> re.Pattern[str]:
+    """Return a pattern for a currency's code and symbols around a number, as in `US$6` or `$6 USD`."""
+    symbols = {code, *CURRENCY_SYMBOLS.get(code, ()), *_MORE_SYMBOLS.get(code, ())}
+    symbols |= {form for s in symbols & {"$", "¥", "kr"} for form in (code[:2] + s, code[0] + s, s + code[:2])}
+    symbol = "|".join(map(re.escape, sorted(symbols, key=len, reverse=True)))
+    return re.compile(rf"(?i)^(?:(?:{symbol})\s*){{1,2}}(?=[0-9.,])|(?<=[0-9{DASHES[1:]}-])(?:\s*(?:{symbol})){{1,2}}$")
 
 
 def is_unusual_amount(text: str) -> bool:

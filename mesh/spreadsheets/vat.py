@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from typing import Final
 
+from mesh.core.currency import BadAmount, Currency
 from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import Note, cell_at, quoted
 from mesh.spreadsheets.sheet import Sheet
-from mesh.spreadsheets.values import is_blank, parse_flag
+from mesh.spreadsheets.values import is_blank, parse_amount, parse_flag
 
 RATE_COLUMNS: Final = ("vat", "vat away")
 REAL_RATE_MAX: Final = 2800
@@ -19,6 +22,10 @@ REAL_RATE_MAX: Final = 2800
 _NUMBER: Final = r"(?<![0-9.,-])([0-9]{1,2}(?:[.,][0-9]{1,6})?)"
 _RATE: Final = re.compile(rf"{_NUMBER}\s*%?|[^0-9]{{0,40}}{_NUMBER}\s*%[^0-9]{{0,40}}")
 """A bare rate, or a tax's name that contains one, such as `20% S`."""
+_COMMON_RATES: Final = frozenset(
+    map(Decimal, [*range(3, 28), *"2.1 2.5 2.6 3.7 3.8 4.8 5.5 7.5 7.7 8.1 8.5 9.5 12.5 13.5 25.5".split()])
+)
+_NAMES_RATE: Final = re.compile("%|rate|percent|satz|prozent|taux|tarief|tipo|aliquota")
 _TAX_WORDS: Final = frozenset({"tax", "vat", "gst", "mwst", "ust", "steuer", "tva", "taxe", "iva", "btw"})
 
 
@@ -59,6 +66,40 @@ def fraction_columns(sheet: Sheet, note: Note) -> set[str]:
     return found
 
 
+def amount_columns(sheet: Sheet, rows: Sequence[Mapping[str, str]], currency: Currency) -> Iterator[str]:
+    """Yield an error for each column of rates whose bare numbers are evidently the tax on each row's price."""
+    for column in RATE_COLUMNS:
+        if column not in sheet.columns or _NAMES_RATE.search(sheet.names[sheet.columns[column]]):
+            continue
+        pairs = set()
+        for texts in rows:
+            with suppress(BadAmount):
+                pairs.add((parse_amount(texts["price"], currency), parse_amount(texts[column], currency)))
+        if _are_tax_amounts({pair for pair in pairs if all(pair)}, currency):
+            heading = quoted(sheet.headings[sheet.columns[column]])
+            yield (
+                f"{sheet.place(sheet.header)}: column {heading} holds amounts of tax, not rates: enter rates like 20, "
+                "or add % to the heading if these are rates"
+            )
+
+
+def _are_tax_amounts(pairs: set[tuple[int, int]], currency: Currency) -> bool:
+    """Decide for (price, value) pairs in minor units. One match proves nothing: 5 is a rate, and the tax in 30.00."""
+    matches = {
+        (price, value, rate)
+        for price, value in pairs
+        for rate in _COMMON_RATES
+        if any(abs(price * rate / base - value) < 1 for base in (100, 100 + rate))
+    }
+    if len({match[:2] for match in matches}) * 2 <= len(pairs):
+        return False
+    numbers = {Decimal(value).scaleb(-currency.exponent) for _, value, _ in matches}
+    if any(number >= 1 and number not in _COMMON_RATES for number in numbers):
+        return True
+    values_per_rate = Counter(rate for _, rate in {match[1:] for match in matches})
+    return max(values_per_rate.values()) >= max(2, len(pairs) / 2)
+
+
 def flag_columns(sheet: Sheet, note: Note) -> dict[int, str]:
     """Map the index of each column like `Tax - VAT (20%)` to its rate, unless the list has a column of rates."""
     found = {}
@@ -85,4 +126,6 @@ def _number(text: str) -> Decimal | None:
 
 
 def _cells(sheet: Sheet, index: int) -> set[str]:
-    return {text for _, cells in sheet.rows if not is_blank(text := cell_at(cells, index))}
+    """Return the distinct texts that decide what a column holds. An unusable cell is reported later."""
+    texts = (cell_at(cells, index) for line, cells in sheet.rows if not sheet.source.problem(line, cells, index))
+    return {text for text in texts if not is_blank(text)}

@@ -10,7 +10,8 @@ from typing import Final
 
 from mesh.limits import WORKBOOK_PARTS_MAX, WORKBOOK_XML_BYTES_MAX
 from mesh.spreadsheets.grid import BadSheet, Grid, Note, check_size, filled_rows
-from mesh.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Layout, format_number, survey_ods, survey_xlsx
+from mesh.spreadsheets.number_format import format_number
+from mesh.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Layout, survey_ods, survey_xlsx
 
 _ZIP: Final = b"PK\x03\x04"
 _ZIP_DIRECTORY_ENTRY: Final = b"PK\x01\x02"
@@ -104,8 +105,8 @@ def _read_sheets(packed: io.BytesIO, layouts: Mapping[str, Layout], note: Note) 
                     continue
                 values = workbook.get_sheet_by_name(sheet.name).to_python(skip_empty_area=False)
                 grids.append(_grid(sheet.name, values, layout))
-                if layout.is_rounded:
-                    note(f"Numbers in sheet {sheet.name!r} are rounded to the two decimals that the sheet shows.")
+                for sentence in sorted({shown.note for shown in layout.shown.values()} - {""}):
+                    note(sentence.format(repr(sheet.name)))
     except calamine.CalamineError as error:
         raise BadSheet(_DAMAGED) from error
     return [grid for grid in grids if grid.rows]
@@ -118,11 +119,15 @@ def _grid(name: str, values: Sequence[Sequence[object]], layout: Layout) -> Grid
         for row, cells in enumerate(values)
         if cells.count("") < len(cells)
     }
-    for (row, column), text in layout.shown.items():
-        rows.setdefault(row, [""] * layout.width)[column] = text
+    for (row, column), shown in layout.shown.items():
+        rows.setdefault(row, [""] * layout.width)[column] = shown.text
+    for (row, column), (before, after) in layout.affixes.items():
+        if row in rows and rows[row][column]:
+            rows[row][column] = before + rows[row][column] + after
     _fill_merged(rows, layout)
     filled = filled_rows((row + 1, cells) for row, cells in sorted(rows.items()))
-    return Grid(filled, unit="row", name=name, hidden=frozenset(row + 1 for row in layout.hidden))
+    problems = {(row + 1, column): shown.problem for (row, column), shown in layout.shown.items() if shown.problem}
+    return Grid(filled, unit="row", name=name, hidden=frozenset(row + 1 for row in layout.hidden), problems=problems)
 
 
 def _fill_merged(rows: Mapping[int, list[str]], layout: Layout) -> None:

@@ -12,7 +12,7 @@ from mesh.spreadsheets.devices import read_device_list
 from mesh.spreadsheets.prices import BadPrices, PriceRow, read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
-from tests.workbooks import DIRECTORY, altered, parts_of, workbook, zipped
+from tests.workbooks import DIRECTORY, altered, parts_of, with_rows, workbook, zipped
 
 EUR = Currency("EUR", 2)
 PRICES = [
@@ -22,19 +22,6 @@ PRICES = [
 ]
 XLSX, ODS, SHEET = workbook("mistakes.xlsx"), workbook("mistakes.ods"), "xl/worksheets/sheet1.xml"
 both_formats = pytest.mark.parametrize("suffix", ["xlsx", "ods"])
-
-
-def with_rows(*rows):
-    """Return an .xlsx file with these rows. A cell is a string, a number, or bytes of XML."""
-
-    def cell(value):
-        if isinstance(value, bytes):
-            return value.decode()
-        return f'<c t="inlineStr"><is><t>{value}</t></is></c>' if isinstance(value, str) else f"<c><v>{value}</v></c>"
-
-    old = re.search("<sheetData>.*</sheetData>", parts_of(XLSX)[SHEET].decode())[0]
-    new = "".join(f"<row>{''.join(map(cell, row))}</row>" for row in rows)
-    return altered(XLSX, SHEET, old, f"<sheetData>{new}</sheetData>")
 
 
 @pytest.mark.proves("C19")
@@ -57,7 +44,8 @@ def test_each_list_finds_its_own_sheet(suffix):
 
 @both_formats
 def test_errors_dates_times_and_percentages_are_not_amounts(suffix):
-    with pytest.raises(BadPrices, match=r"row 3: .*'#DIV/0!'; row 4: '2031-05-06'.*row 5: '50%'.*row 6: '02:50:00'"):
+    expected = r"row 3: .*'#DIV/0!' in column C.*; row 4: '2031-05-06'.*row 5: '50%'.*row 6: '02:50:00'"
+    with pytest.raises(BadPrices, match=expected):
         read_prices(workbook(f"mistakes.{suffix}"), EUR)
 
 
@@ -115,7 +103,7 @@ def test_unusable_workbook_is_refused_with_the_cause(case):
 
 
 def test_formatted_empty_cells_do_not_count_towards_the_size():
-    with pytest.raises(BadPrices, match=r"^row 3: VAT"):
+    with pytest.raises(BadPrices, match=r"^row 3: the cell has the error"):
         read_prices(ods_with(10**6, 1024, ""), EUR)
 
 
