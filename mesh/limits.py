@@ -19,6 +19,9 @@ CERTIFICATE_BYTES_MAX: Final = 4 * 1024
 KNOWN_HEADS_MAX: Final = 512
 """Heads of the device's earlier logs in one genesis."""
 
+NIGHTS_MAX: Final = 1000
+"""The highest number of a night. A reader uses up its quota of money logs first."""
+
 # --- Sync (protocol) --------------------------------------------------------------------------------------------
 FRAME_BYTES_MAX: Final = 1024 * 1024
 """Excludes the 4-byte length prefix."""

@@ -69,14 +69,15 @@ class LogWriter:
         known: Sequence[LogWriter] = (),
         time_ms: int = NOON_MS,
         flags: LogFlag | None = None,
+        night: int | None = None,
     ) -> None:
         """Open log `number` of `device` in `lane`; its genesis names the heads of the logs in `known`."""
         self.device = device
         self.time_ms = time_ms
         heads = [KnownHead(log.log_id, log.head_seq, log.head_id) for log in known]
         nonce = derive_seed(device.certificate.serial, lane, number)[:16]
-        if flags is not None:
-            nonce = flagged_nonce(flags, nonce)
+        if flags is not None or night is not None:
+            nonce = flagged_nonce(flags or LogFlag(0), nonce, night)
         body = encode_genesis(device.certificate.der, nonce, lane, heads)
         self.log_id: bytes = b""
         self.entries: list[bytes] = []

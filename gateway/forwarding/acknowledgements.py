@@ -1,7 +1,8 @@
 """Selects the settlement acknowledgements that a gateway publishes to the mesh. No I/O.
 
-* Only money logs are acknowledged. Control logs carry the acknowledgements themselves, so two gateways would prompt
-  each other for ever. Telemetry never stops growing, and no device depends on its arrival.
+* Only money logs are acknowledged, and the control logs in which a manager has moved money. Other control logs carry
+  the acknowledgements themselves, so two gateways would prompt each other for ever.
+  Telemetry never stops growing, and no device depends on its arrival.
 * An acknowledgement must report a change: a new head, more verified or quarantined entries, or a new epoch or signer.
 * Publication waits until all signatures are verified, or for `ACK_DELAY_S_MAX`, so that one entry replaces several.
 """
@@ -55,10 +56,12 @@ class AcknowledgementQueue:
         self._published.clear()
         self._pending.clear()
 
-    def offer(self, verified: VerifiedAcknowledgement, lane: Lane | None, now: float) -> None:
+    def offer(
+        self, verified: VerifiedAcknowledgement, lane: Lane | None, now: float, *, has_postings: bool = False
+    ) -> None:
         """Queue an acknowledgement if it qualifies. `lane` is None if its log is not stored locally."""
         ack = verified.receipt
-        if lane is not Lane.MONEY:
+        if lane is not Lane.MONEY and not has_postings:
             return
         if self._published.get(ack.log_id, {}).get(ack.head_id) == _significant_fields(ack):
             return

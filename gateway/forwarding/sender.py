@@ -163,6 +163,8 @@ class Sender:
     """None to publish every acknowledgement individually."""
     is_acknowledgement_log: Callable[[bytes], bool] = lambda log_id: False
     """Identifies the control logs that are uploaded last instead of first."""
+    has_postings: Callable[[bytes], bool] = lambda log_id: False
+    """Identifies the control logs that are acknowledged like money logs."""
     _forwarder: Forwarder = field(init=False)
     _acks: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
     _early_acks: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
@@ -340,7 +342,9 @@ class Sender:
     async def _publish_acks(self, acks: tuple[bytes, ...]) -> None:
         now = self.now()
         for log_id in [log_id for log_id in self._early_acks if self.local.lane(log_id) is not None]:
-            self._acks.offer(self._early_acks.pop(log_id), self.local.lane(log_id), now)
+            self._acks.offer(
+                self._early_acks.pop(log_id), self.local.lane(log_id), now, has_postings=self.has_postings(log_id)
+            )
         for data in acks:
             verified = verify_acknowledgement(data, self.root)
             self._signer_changed |= self._signer not in {None, verified.signer.serial}
@@ -348,7 +352,7 @@ class Sender:
             lane = self.local.lane(verified.receipt.log_id)
             if lane is None:
                 self._early_acks[verified.receipt.log_id] = verified
-            self._acks.offer(verified, lane, now)
+            self._acks.offer(verified, lane, now, has_postings=self.has_postings(verified.receipt.log_id))
             if self.epochs is not None:
                 self.epochs.on_received(verified)
         due = self._acks.pop_due(now, self.author)

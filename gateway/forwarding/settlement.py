@@ -130,6 +130,7 @@ async def open_sender(
         author=device.trust.author,
         batches=batches,
         is_acknowledgement_log=logs.is_acknowledgement_log,
+        has_postings=device.views.closes.has_postings,
     )
     device.uplinks.append(sender)
     device.alerts.add_source(lambda: [Alert("settlement", text)] if (text := epochs.warning()) else [])

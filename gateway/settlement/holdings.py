@@ -71,7 +71,7 @@ class LedgerHoldings:
         """Fold just enough to decide which nights are complete."""
         self._copy_revocations()
         self._rows.prefetch_entries(self._openings())
-        fold_closes(self.views, self.geneses, self.batches)
+        fold_closes(self.views, self.geneses, self.batches, self.held_seq)
         self._copy_distrust()
 
     def _openings(self) -> Iterator[EntryRange]:

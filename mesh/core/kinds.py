@@ -63,7 +63,7 @@ class Kind(IntEnum):
     NIGHT_END = 28
     """A gateway's or manager's statement that a night has been archived; control lane."""
     WRITE_OFF = 29
-    """A manager's decision to stop waiting for a selling device; control lane."""
+    """A write-off as earlier releases read it; control lane."""
     CASE_DECISION = 30
     """A manager's decision to unblock, credit or write off a double spend; control lane."""
     PRINT = 31
@@ -82,6 +82,10 @@ class Kind(IntEnum):
     """The wristband of the torn credit that the preceding ABORT names; money lane."""
     CONFIRMATION = 41
     """A device's confirmation that bars have certain blocks, revocations or decisions; telemetry lane."""
+    NIGHT_MARK = 42
+    """The number of a night that was entered, opened, closed or archived, or that ended the event; control lane."""
+    SIGN_OFF = 43
+    """A manager's close, write-off or retirement of a device, with the log heads that it covers; control lane."""
     HEALTH = 44
     """A device's current faults, such as a full disk or dead letters; telemetry lane."""
     CLOCKS = 45

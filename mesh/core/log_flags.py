@@ -3,6 +3,7 @@
 ::
 
     nonce = "flags" || flags(1) || random(10)
+          / "flags" || flags(1) || night(2) || random(8)    with NUMBERS_NIGHTS
 
 Released devices reject a genesis with another field or lane, but accept any nonce. Their own nonces are entirely
 random, and so have no flags. A flag is only its author's claim: it affects priorities and formats, never validity.
@@ -15,8 +16,10 @@ from typing import Final
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.limits import NIGHTS_MAX
 
 _PREFIX: Final = b"flags"
+_NIGHT_BYTES: Final = 2
 ACKNOWLEDGEMENT_KINDS: Final = frozenset({Kind.RECEIPT, Kind.ACK_BATCH})
 """The kinds that a device writes to its acknowledgement log."""
 
@@ -28,15 +31,31 @@ class LogFlag(IntFlag):
     """The log contains only settlement acknowledgements."""
     RECORDS_PRINTS = 4
     """The process that opened this money log writes a PRINT entry for each receipt that it prints."""
+    NUMBERS_NIGHTS = 8
+    """The nonce has the night that the author was in (docs/spec/night.md)."""
+    ACKNOWLEDGES_DECISIONS = 16
+    """This acknowledgement log also covers the control logs with a manager's decision or revocation."""
 
 
-def flagged_nonce(flags: LogFlag, random_nonce: bytes) -> bytes:
-    """Overwrite the beginning of a random nonce with `flags`."""
-    return _PREFIX + bytes([flags]) + random_nonce[len(_PREFIX) + 1 :]
+def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None) -> bytes:
+    """Overwrite the beginning of a random nonce with `flags`, and with the author's night if it knows that."""
+    if night is None:
+        start = _PREFIX + bytes([flags])
+    else:
+        start = _PREFIX + bytes([flags | LogFlag.NUMBERS_NIGHTS]) + night.to_bytes(_NIGHT_BYTES, "big")
+    return start + random_nonce[len(start) :]
 
 
 def has_flag(genesis: Genesis, flag: LogFlag) -> bool:
     return genesis.nonce.startswith(_PREFIX) and genesis.nonce[len(_PREFIX)] & flag.value != 0
+
+
+def stated_night(genesis: Genesis) -> int | None:
+    """Return the night in which a log was opened, or None if its author did not say."""
+    if not has_flag(genesis, LogFlag.NUMBERS_NIGHTS):
+        return None
+    night = int.from_bytes(genesis.nonce[len(_PREFIX) + 1 :][:_NIGHT_BYTES], "big")
+    return night if 1 <= night <= NIGHTS_MAX else None
 
 
 def is_acknowledgement_log(genesis: Genesis) -> bool:

@@ -20,6 +20,7 @@ from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
+_ACKNOWLEDGEMENT_FLAGS: Final = LogFlag.ACKNOWLEDGEMENTS | LogFlag.ACKNOWLEDGES_DECISIONS
 LogSlot: TypeAlias = Lane | Literal["acknowledgements"]
 """Names one of a process's open logs: the ordinary log of a lane, or the acknowledgement log."""
 
@@ -46,6 +47,8 @@ class OpenLogs:
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
+        self.night: int | None = None
+        """The night that each new genesis states."""
         self._money_flags = LogFlag(0)
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
@@ -57,6 +60,13 @@ class OpenLogs:
         """Set flags in the genesis of each money log that is opened from now on."""
         self._money_flags |= flags
         self._prepared.pop(Lane.MONEY, None)
+
+    def enter_night(self, night: int) -> None:
+        """Record further money in this night. A money log never spans two nights."""
+        if night != self.night:
+            self.night = night
+            self.finish(Lane.MONEY)
+            self._prepared.clear()
 
     def prepare(self, slot: LogSlot, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
         """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
@@ -74,9 +84,9 @@ class OpenLogs:
             self._prepared[slot] = log_ids, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
 
     def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
-        lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, LogFlag.ACKNOWLEDGEMENTS)
+        lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, _ACKNOWLEDGEMENT_FLAGS)
         flags |= LogFlag.READS_ACK_BATCHES | (self._money_flags if lane is Lane.MONEY else 0)
-        return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce), lane, known)
+        return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce, self.night), lane, known)
 
     def sign(
         self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]

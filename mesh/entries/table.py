@@ -28,6 +28,7 @@ from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
+from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF
 from mesh.entries.receipt_print import PRINT
 from mesh.entries.reimbursement import BORNE
 from mesh.entries.rules import RULES
@@ -46,6 +47,8 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     APPROVAL_RELEASE,
+    NIGHT_MARK,
+    SIGN_OFF,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),

@@ -29,7 +29,7 @@ from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.rules_version import RulesView
 from mesh.views.membership.trust import TrustView
-from mesh.views.monitoring.closes import ClosesView, Signed
+from mesh.views.monitoring.closes import NIGHT_KINDS, ClosesView, Signed
 from mesh.views.monitoring.confirmations import ConfirmationsView
 from mesh.views.monitoring.couriers import PickupsView
 from mesh.views.monitoring.health import HealthView
@@ -136,6 +136,7 @@ class DeviceViews:
         self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
             self.priority_entries.fold(run)
+            self.closes.fold_postings(run)
             self.urgent_updates.fold_control(run, genesis)
             self.fold_control(run, genesis)
         else:
@@ -220,7 +221,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
     Kind.END: _fold_end,
-    **{kind: partial(_fold_night, kind) for kind in (Kind.CLOSE, Kind.NIGHT_END, Kind.WRITE_OFF)},
+    **{kind: partial(_fold_night, kind) for kind in NIGHT_KINDS},
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,

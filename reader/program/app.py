@@ -26,11 +26,12 @@ from mesh.views.config.seller import missing_seller_warning
 from reader.chips.profile import Antenna
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities
-from reader.program.closing import NightCloser, announce_closing, announce_opening
+from reader.program.closing import announce_closing, announce_opening
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
 from reader.program.metrics import collect_register
+from reader.program.night import NightKeeper, resume_night
 from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
@@ -89,6 +90,7 @@ async def serve(
     venue = VenueViews(device.views, partial(author_name, device), device.surroundings.monotonic_us, is_online)
     device.heard = venue.on_batch_received
     await device.with_pen(lambda writer: writer.flag_money_logs(LogFlag.RECORDS_PRINTS))
+    await resume_night(device)
     await announce_rules_version(device)
     await announce_opening(device)
     journal = await open_journal(device)
@@ -151,11 +153,11 @@ class _ReaderApp:
         self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
         self.tap_loop.on_read = equipment.register.sightings.add
         register = equipment.register
-        self._closer = NightCloser(
+        self._night = NightKeeper(
             device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
         )
         self._input = StaffInput(
-            device, register, self._console, self._live, commands, self._abilities, fiscal, self._closer.close
+            device, register, self._console, self._live, commands, self._abilities, fiscal, self._night.close
         )
         for printer in printers:
             printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
@@ -209,7 +211,7 @@ class _ReaderApp:
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
-        nursery.start_soon(self._closer.follow_night_ends, self.displays.show_reply)
+        nursery.start_soon(self._night.follow, self.displays.show_reply)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)

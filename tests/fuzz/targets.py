@@ -81,6 +81,7 @@ from mesh.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.health import Fault, Health, decode_health
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
+from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType, decode_night_mark, decode_sign_off
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import PrintBody, decode_print
 from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
@@ -330,6 +331,14 @@ PLAIN: Final = {
     "health": Target(
         lambda data: decode_health(data).encode(),
         (Health(3, "/var/lib/tapmesh/gateway", (Fault("dead_letters", 2, "shop.example"),)).encode(),),
+        bytes_max=256,
+    ),
+    "night mark": Target(
+        lambda data: decode_night_mark(data).encode(), (NightMark(NightEvent.CLOSED, 2).encode(),), bytes_max=32
+    ),
+    "sign-off": Target(
+        lambda data: decode_sign_off(data).encode(),
+        (SignOff(SignOffType.LOST, 7, 2, {bytes(16): 9, b"1" * 16: 0}, "fell into the lake").encode(),),
         bytes_max=256,
     ),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),

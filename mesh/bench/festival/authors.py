@@ -50,6 +50,7 @@ class Author:
         self.key_id = key_id(certificate.log_key)
         self.logs: dict[tuple[Lane, bool], OpenLog] = {}
         """By lane, and by whether the log is reserved for acknowledgements."""
+        self.night: int | None = None
         self._closed: list[KnownHead] = []
 
     @property
@@ -65,7 +66,7 @@ class Author:
         known = [*self._closed, *(log.head for log in self.logs.values())]
         self.logs[lane, for_acknowledgements] = OpenLog(lane)
         flags = LogFlag.READS_ACK_BATCHES | (LogFlag.ACKNOWLEDGEMENTS if for_acknowledgements else LogFlag(0))
-        nonce = flagged_nonce(flags, rng.randbytes(NONCE_BYTES))
+        nonce = flagged_nonce(flags, rng.randbytes(NONCE_BYTES), self.night)
         return Kind.GENESIS, encode_genesis(self.certificate.der, nonce, lane, known)
 
     def sign(self, log: OpenLog, drafts: tuple[Draft, ...], time_ms: int) -> Commit:

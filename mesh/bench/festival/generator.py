@@ -35,6 +35,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 from mesh.entries.end import end_bodies
 from mesh.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
+from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
@@ -130,6 +131,8 @@ class _Festival:
 
     def _open_day(self, *, is_first: bool) -> None:
         announcements = [(Kind.RULES, encode_rules(RULES_LATEST))] if is_first else []
+        for register in self._registers:
+            register.night = (register.night or 0) + 1
         for author in (*self._registers, self._gateway):
             author.restart()
             self._journal.commit(author, Lane.CONTROL, *announcements)
@@ -156,7 +159,8 @@ class _Festival:
         heads.append(author.money_log.head)
         close = CloseBody(is_final=True, money=tuple(heads), was_selling=True, seen=seen)
         (end,) = end_bodies(heads[-1], ())
-        self._journal.commit(author, Lane.CONTROL, (Kind.CLOSE, close.encode()), (Kind.END, end.encode()))
+        mark = Kind.NIGHT_MARK, NightMark(NightEvent.CLOSED, author.night or 1).encode()
+        self._journal.commit(author, Lane.CONTROL, mark, (Kind.CLOSE, close.encode()), (Kind.END, end.encode()))
 
     def _serve_guest(self, bar: Author) -> None:
         trading, rng = self._trading, self._rng

@@ -57,6 +57,7 @@ class ArchiveHoldings:
         self._archive, self._root, self.certificate = archive, root, signer
         self.views = DeviceViews(root, tables=tables)
         self.views.venue = _StatedConfigView(manifest.config)
+        self.views.closes.is_inferred = not manifest.has_numbered_nights
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         self.entries = 0

@@ -47,6 +47,8 @@ class Manifest:
     withheld: tuple[WithheldEntry, ...]
     peers: tuple[LinkedPeer, ...] | None
     """The signer's links at that time; None if its program was not running."""
+    has_numbered_nights: bool = True
+    """False in the archives of 73e99c44, which inferred the nights."""
 
     def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
         """Return as much of the signer's status document as the report needs."""
@@ -71,6 +73,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
     config = manifest.config
     document = {
         "night": manifest.night,
+        "numbered_nights": manifest.has_numbered_nights,
         "unix_ms": manifest.unix_ms,
         "settings": {
             "name": config.name,
@@ -102,7 +105,8 @@ def decode_manifest(document: dict[str, Any]) -> Manifest:
     )
     config = _decode_settings(_field(document, "settings", dict))
     peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
-    return Manifest(_number(document, "night", 1), _number(document, "unix_ms"), config, tuple(withheld), peers)
+    night, unix_ms = _number(document, "night", 1), _number(document, "unix_ms")
+    return Manifest(night, unix_ms, config, tuple(withheld), peers, document.get("numbered_nights") is True)
 
 
 def _decode_peer(peer: object) -> LinkedPeer:

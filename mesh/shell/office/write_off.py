@@ -5,13 +5,16 @@ from __future__ import annotations
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.night import EVERY_NIGHT, REASON_CHARS_MAX, WriteOffBody
+from mesh.core.kinds import SELLING, Lane
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.night import EVERY_NIGHT, REASON_CHARS_MAX
+from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority, open_manager
 from mesh.shell.office.revoke import CutoffPreset, resolve_device
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.nights import find_nights
+from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 
 class BadWriteOff(LocalError):
@@ -28,10 +31,12 @@ async def write_off_device(venue: Path, name: str, reason: str, *, tonight: bool
         raise BadWriteOff(f"{target.name} is no reader or till, so no night waits for it; nothing was changed")
     async with open_manager(venue) as device:
         night = _awaiting_night(device.views, target.serial) if tonight else EVERY_NIGHT
-        body = WriteOffBody(target.serial, night, reason)
-        if all(entry.body != body for entry in device.views.closes.write_offs()):
-            await device.append(Lane.CONTROL, Kind.WRITE_OFF, body.encode())
-    return target, body.night
+        sign_off_type = SignOffType.WRITTEN_OFF if tonight else SignOffType.LOST
+        body = draft_sign_off(device.views, target, sign_off_type, night or None, reason)
+        if all(entry.body != body for entry in device.views.closes.sign_offs()):
+            drafts = [EntryDraft(Lane.CONTROL, kind, encoded) for kind, encoded in sign_off_entries(body)]
+            await device.with_pen(lambda writer: writer.append_all(drafts))
+    return target, night
 
 
 def _awaiting_night(views: DeviceViews, serial: int) -> int:

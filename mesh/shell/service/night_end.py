@@ -7,7 +7,7 @@ from typing import Final
 
 import trio
 
-from mesh.core.kinds import Kind, Lane
+from mesh.device.closing import archive_drafts
 from mesh.entries.night import NIGHT_ENDERS, decode_night_end
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.shell.devices.device import Device, open_device
@@ -16,17 +16,16 @@ from mesh.shell.system.files import read_file
 from mesh.shell.system.lock import StoreInUse
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import DeviceState, NightReport
+from mesh.views.night.report import NightReport
 
 NIGHT_END_SUFFIX: Final = ".night"
 
 
 def end_night(directory: Path, holdings: Holdings, report: NightReport) -> bool:
-    """Publish the end of a reported night, so that the remaining readers close. False if the device's role cannot."""
+    """Publish the end of a reported night, so that its readers move on. False if the device's role cannot."""
     if not holdings.certificate.roles & NIGHT_ENDERS:
         return False
-    active = {int(device.serial) for device in report.devices if device.state is DeviceState.ACTIVE}
-    body = find_nights(holdings.views, active)[report.night - 1].end_body().encode()
+    body = find_nights(holdings.views)[report.night - 1].end_body().encode()
     try:
         trio.run(_append_while_stopped, directory, body)
     except StoreInUse:
@@ -49,6 +48,6 @@ async def end_night_from_file(device: Device, path: Path) -> int:
 
 async def _append_night_end(device: Device, body: bytes) -> int:
     end = decode_night_end(body)
-    if end not in device.views.closes.night_ends():
-        await device.append(Lane.CONTROL, Kind.NIGHT_END, body)
+    if all(entry.body != end for entry in device.views.closes.night_ends()):
+        await device.with_pen(lambda writer: writer.append_all(archive_drafts(end)))
     return end.night

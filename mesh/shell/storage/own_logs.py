@@ -103,6 +103,10 @@ class LogWriter:
         """Set flags in the genesis of each money log that this process opens from now on."""
         self._logs.open.flag_money_logs(flags)
 
+    def enter_night(self, night: int) -> None:
+        """Record further money in this night."""
+        self._logs.open.enter_night(night)
+
     def head(self, lane: Lane) -> KnownHead | None:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""
         return self._logs.open.heads.get(lane)

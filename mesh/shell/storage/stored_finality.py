@@ -35,7 +35,7 @@ class _StoredExtents:
             for _, body in store.statements() if store.path.name == OWN_FILE else ():
                 self.views.trust.revoke(parse_revocation(body, root))
         self._geneses = {log_id: parse_genesis(replay.log.genesis, root) for log_id, replay in self._logs.items()}
-        fold_closes(self.views, self._geneses, self._batches)
+        fold_closes(self.views, self._geneses, self._batches, self.held_seq)
         for log_id, replay in self._logs.items():
             for fork in (branch for branch in replay.log.branches if branch.attached and branch.parent is not None):
                 self.views.trust.contest(log_id, fork.from_seq)
@@ -68,7 +68,7 @@ def read_finality(directory: Path) -> Finality:
             logs = _StoredExtents(root, (files.enter_context(closing(store)) for store in stores))
             logs.fold_acknowledgements(_RECENT_ENTRIES)
             finality = find_finality(logs)
-            if {awaited.reason for awaited in finality.awaited} != {WaitReason.NOT_SETTLED}:
+            if not finality.is_provisional or any(one.reason is not WaitReason.NOT_SETTLED for one in finality.awaited):
                 return finality
             logs.fold_acknowledgements(ENTRY_SEQ_MAX)
             return find_finality(logs)

@@ -7,25 +7,31 @@ asked for its verdict each second, and the answer is compared with the order in 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
-from mesh.device.closing import closing_drafts, is_close_final, is_closed
-from mesh.entries.fields import KIND, SEQ
-from mesh.entries.night import EVERY_NIGHT, WriteOffBody
+from mesh.device.closing import Step, StepWriter, close_step, follow_step, open_step, reader_night
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.end import EndBody
+from mesh.entries.fields import BODY, KIND, SEQ
+from mesh.entries.night_mark import NightEvent, SignOffType, decode_night_mark
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.views.night.completeness import NightProgress, measure_nights
+from mesh.views.night.completeness import measure_nights
+from mesh.views.night.division import NightProgress
 from mesh.views.night.nights import find_nights
+from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 AUDIT_S: Final = 1.0
 RETRY_S: Final = 0.1
 CLOSING_SHARE: Final = 0.15
 """The bars close within this last part of each night."""
+OPENING_SHARE: Final = 0.5
+"""Staff open the next night at this share of the bars. The others hear of it."""
 RESTARTS_PER_NIGHT: Final = 0.5
 """The mean number of clean restarts of each bar."""
 
@@ -52,8 +58,8 @@ class NightProbe:
         self._world, self._clock, self._rng = world, world.clock, world.make_rng("nights")
         self._recorded: defaultdict[str, dict[bytes, int]] = defaultdict(dict)
         """By bar: the last seq that it has committed to each money log."""
-        self._before_close: dict[tuple[bytes, int], dict[bytes, int]] = {}
-        """By the position of a CLOSE: the bar's committed seqs when it signed that entry."""
+        self._before_close: dict[tuple[str, int], dict[bytes, int]] = {}
+        """By bar and night: the seqs that it had committed when it first closed that night."""
         world.observers.append(self._on_batch)
         self._schedule()
 
@@ -63,25 +69,25 @@ class NightProbe:
         for number in range(1, scenario.nights + 1):
             for bar in bars if number < scenario.nights else ():
                 at_s = (number - self._rng.uniform(0, CLOSING_SHARE)) * night_s
-                self._clock.at(at_s, partial(self._close, bar, is_typed=self._rng.random() < 0.7))
+                self._clock.at(at_s, partial(self._when_idle, bar, self._close))
+                if self._rng.random() < OPENING_SHARE:
+                    self._clock.at(number * night_s + AUDIT_S, partial(self._when_idle, bar, self._open))
             for bar in self._rng.choices(bars, k=round(RESTARTS_PER_NIGHT * len(bars))):
-                self._clock.at((number - self._rng.random()) * night_s, partial(self._close, bar, is_typed=False))
+                self._clock.at((number - self._rng.random()) * night_s, partial(self._when_idle, bar, self._restart))
         self._clock.after(AUDIT_S, self._audit)
 
     def close_everything(self) -> None:
         """Do what the report asks for: close the bars that are open, and write off those that are gone."""
         office = self._world.office.process
         assert office is not None, "the office runs once the faults are healed"
-        written_off = {entry.body.serial for entry in office.views.closes.write_offs()}
         running = {bar.certificate.serial: bar for bar in self._bars() if bar.is_up}
-        for part in (part for night in find_nights(office.views) for part in night.devices):
-            serial = part.device.serial
+        parts = {part.device.serial: part for night in find_nights(office.views) for part in night.devices}
+        for serial, part in parts.items():
             if serial in running and part.close is None:
-                self._close(running.pop(serial), is_typed=True)
-                written_off.add(serial)
-            elif serial not in running and serial not in written_off:
-                office.append(Lane.CONTROL, Kind.WRITE_OFF, WriteOffBody(serial, EVERY_NIGHT, "").encode())
-                written_off.add(serial)
+                self._when_idle(running[serial], self._close)
+            elif serial not in running and part.write_off is None:
+                entries = sign_off_entries(draft_sign_off(office.views, part.device, SignOffType.LOST))
+                office.append_all([EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries])
 
     def problems(self) -> Iterator[str]:
         """Yield the running devices that do not report every night as complete."""
@@ -95,33 +101,40 @@ class NightProbe:
     def _bars(self) -> list[SimDevice]:
         return [device for device in self._world.honest if device.sells]
 
-    def _close(self, bar: SimDevice, *, is_typed: bool) -> None:
-        """Type `close`, or stop the bar cleanly and start it again. Either waits for a pause between commits."""
-        process, serial = bar.process, bar.certificate.serial
-        if process is None or process.is_busy:
-            if not bar.is_lost:
-                self._clock.after(RETRY_S, partial(self._close, bar, is_typed=is_typed))
-            return
-        if is_typed and is_closed(process.views, serial):
-            return
-        drafts = closing_drafts(process.views, serial, (), is_final=is_typed and is_close_final(process.views, serial))
+    def _when_idle(self, bar: SimDevice, action: Callable[[SimDevice, SimProcess], None]) -> None:
+        """Staff wait for the bar to run, and for a pause between its commits."""
+        if bar.process is not None and not bar.process.is_busy:
+            action(bar, bar.process)
+        elif not bar.is_lost:
+            self._clock.after(RETRY_S, partial(self._when_idle, bar, action))
 
+    def _close(self, bar: SimDevice, process: SimProcess) -> None:
+        self._world.fired["close"] += _sign(process, close_step(process.views, bar.certificate))
+
+    def _open(self, bar: SimDevice, process: SimProcess) -> None:
+        _sign(process, follow_step(process.views, bar.certificate) or open_step(process.views, bar.certificate))
+
+    def _restart(self, bar: SimDevice, process: SimProcess) -> None:
         def finish(batch: EntryBatch) -> None:
             process.logs.finish(Lane.MONEY)
-            if not is_typed:
-                self._clock.after(self._rng.uniform(0, 1), bar.restart)
+            self._clock.after(self._rng.uniform(0, 1), bar.restart)
 
-        process.append_all(drafts(process.logs.earlier, process.logs.heads.get(Lane.MONEY)), done=finish)
-        self._world.fired["close" if is_typed else "clean_restart"] += 1
+        process.append(Lane.CONTROL, Kind.END, EndBody(process.logs.heads.get(Lane.MONEY), ()).encode(), done=finish)
+        self._world.fired["clean_restart"] += 1
 
     def _on_batch(self, name: str, batch: EntryBatch, is_own: bool) -> None:
         for fields in batch.fields if is_own else ():
             if fields[KIND] in {Kind.TAP, Kind.SALE}:
                 self._recorded[name][batch.log_id] = fields[SEQ]
-            elif fields[KIND] == Kind.CLOSE:
-                self._before_close[batch.log_id, fields[SEQ]] = dict(self._recorded[name])
+            elif (
+                fields[KIND] == Kind.NIGHT_MARK and (mark := decode_night_mark(fields[BODY])).event is NightEvent.CLOSED
+            ):
+                self._before_close.setdefault((name, mark.night), dict(self._recorded[name]))
 
     def _audit(self) -> None:
+        for bar in self._bars():
+            if bar.process is not None and not bar.process.is_busy:
+                _sign(bar.process, follow_step(bar.process.views, bar.certificate))
         for device in self._world.honest:
             if (process := device.process) is not None:
                 for night in (night for night in _verdicts(process) if night.is_complete):
@@ -141,11 +154,25 @@ class NightProbe:
                 yield f"{claim} without a close of {bar.name}"
                 continue
             # A commit that survived a power cut may never have been observed. Its logs are covered by the next close.
-            for log_id, seq in self._before_close.get((part.close.log_id, part.close.seq), {}).items():
+            for log_id, seq in self._before_close.get((bar.name, part.close.night), {}).items():
                 if stored.held_seq(log_id) < seq:
                     yield f"{claim}, but lacked a sale of {bar.name}"
                 if settled is not None and settled.get(log_id, -1) < seq:
                     yield f"{claim}, but the ledger lacked a sale of {bar.name}"
+
+
+def _sign(process: SimProcess, step: Step | None) -> bool:
+    """Commit a step as a reader does. Return False if there is none."""
+    if step is None:
+        return False
+
+    def finish(batch: EntryBatch) -> None:
+        process.logs.finish(Lane.MONEY)
+        process.logs.enter_night(reader_night(process.views, process.certificate).number)
+
+    entries = StepWriter(process.views, process.certificate, step, ())
+    process.append_all(entries.drafts(process.logs.earlier, process.logs.heads.get(Lane.MONEY)), done=finish)
+    return True
 
 
 def _verdicts(process: SimProcess) -> list[NightProgress]:

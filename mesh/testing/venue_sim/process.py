@@ -16,7 +16,8 @@ from typing import Final, Protocol
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.device.closing import reader_night
 from mesh.device.coverage import Coverage
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
@@ -135,6 +136,8 @@ class SimProcess:
         """Load the stored state, as `open_device` does."""
         loaded = load_stores(self, self.storage.own, self.storage.replica, Coverage(self.views.tables))
         self.logs.earlier.extend(loaded.own_heads)
+        if self.certificate.roles & SELLING:
+            self.logs.enter_night(reader_night(self.views, self.certificate).number)
         self.verifier.enqueue(self.storage.replica.unverified())
         for effect in loaded.effects:
             self._execute(effect)

@@ -306,6 +306,7 @@ class SimGateway:
         outdated = UpgradeTracker(process.node.frontier.logs, process.views.trust.revocations).outdated
         self.sender.batches = BatchPublisher(process.views, process.root, uplink, self, outdated, self.sender.now)
         self.sender.is_acknowledgement_log = self._is_acknowledgement_log
+        self.sender.has_postings = process.views.closes.has_postings
         self._round()
 
     def _is_acknowledgement_log(self, log_id: bytes) -> bool:

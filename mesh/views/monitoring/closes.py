@@ -1,26 +1,35 @@
-"""The stored CLOSE, NIGHT_END and WRITE_OFF entries (:mod:`mesh.entries.night`). Trust is checked at query time."""
+"""The stored entries about nights, and the extent of each money log. Trust is checked at query time."""
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.definition import InvalidEntry
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.log_flags import LogFlag, has_flag
+from mesh.entries.definition import EntryDefinition, InvalidEntry
 from mesh.entries.end import END, EndBody
-from mesh.entries.fields import KIND
+from mesh.entries.fields import KIND, SEQ
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF, CloseBody, NightEndBody, WriteOffBody
+from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF, NightEvent, NightMark, SignOff, SignOffType
 from mesh.views.membership.trust import TrustView
 from mesh.views.tables import Table, Tables
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 
 _Body = TypeVar("_Body")
 CLOSES_PER_DEVICE_MAX: Final = 1000
-"""This bounds the number of nights that a stolen key can begin. An honest device exhausts its money logs first."""
+"""This bounds the work that a stolen key can cause. An honest device exhausts its money logs first."""
 _SALE_KINDS: Final = frozenset({Kind.TAP, Kind.SALE})
+_POSTED_KINDS: Final = frozenset({*MANAGER_CLAIM_KINDS, Kind.REVOCATION})
+_DEFINITIONS: Final[dict[Kind, EntryDefinition[Any]]] = {
+    definition.kind: definition for definition in (END, CLOSE, NIGHT_END, WRITE_OFF, NIGHT_MARK, SIGN_OFF)
+}
+NIGHT_KINDS: Final = frozenset(_DEFINITIONS) - {Kind.END}
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,86 +44,140 @@ class Signed(Generic[_Body]):
 
 
 class ClosesView:
+    """`version` increases with each entry about nights, each new money log, and each log's first sale."""
+
     def __init__(self, root: VenueRoot, trust: TrustView, tables: Tables) -> None:
         self._root, self._trust = root, trust
-        self._has_sales: Table[bool] = tables.open("money logs with sales", cached=True)
-        """By the id of each money log that is not empty."""
+        self._extents: Table[tuple[int, bool]] = tables.open("money log extents", cached=True)
+        """The last seq and whether there is a sale, by the id of each money log that is not empty."""
+        self._postings: Table[int] = tables.open("last postings of managers", cached=True)
         self.geneses: dict[bytes, Genesis] = {}
         """The geneses of all logs, by log id."""
-        self._money_logs: dict[int, set[bytes]] = {}
-        self._closes: dict[int, dict[bytes, Signed[CloseBody]]] = {}
-        self._shutdowns: dict[int, dict[bytes, Signed[EndBody]]] = {}
-        self._night_ends: dict[bytes, Signed[NightEndBody]] = {}
-        self._write_offs: dict[bytes, Signed[WriteOffBody]] = {}
+        self.version = 0
+        self.is_inferred = False
+        """True for the entries of an archive of 73e99c44, whose nights follow :mod:`mesh.views.night.inferred`."""
+        self._logs: defaultdict[int, set[bytes]] = defaultdict(set)
+        self._entries: defaultdict[Kind, defaultdict[int, dict[bytes, Signed[Any]]]]
+        self._entries = defaultdict(lambda: defaultdict(dict))
+        """By kind, the author's serial and the entry's id."""
+        self._companions: dict[tuple[bytes, int], NightMark | SignOff] = {}
+
+    # -- Folding ---------------------------------------------------------------------------------------------------
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
         self.geneses[log_id] = genesis
-        if genesis.lane is Lane.MONEY and genesis.certificate.roles & SELLING:
-            self._money_logs.setdefault(genesis.certificate.serial, set()).add(log_id)
+        if genesis.certificate.roles & SELLING:
+            self._logs[genesis.certificate.serial].add(log_id)
 
     def fold(self, kind: Kind, entry: Signed[bytes]) -> None:
-        """Add an END, CLOSE, NIGHT_END or WRITE_OFF entry of an opened log. An invalid one is ignored."""
-        genesis, root = self.geneses[entry.log_id], self._root
-        serial = genesis.certificate.serial
-
-        def signed(body: _Body) -> Signed[_Body]:
-            return Signed(entry.log_id, entry.seq, entry.id, entry.time_ms, body)
-
+        """Add an END entry, or one of `NIGHT_KINDS`, of an opened log. An invalid one is ignored."""
+        genesis = self.geneses[entry.log_id]
         with suppress(InvalidEntry):
-            match kind:
-                case Kind.CLOSE:
-                    self._closes.setdefault(serial, {})[entry.id] = signed(CLOSE.read_valid(entry.body, genesis, root))
-                case Kind.END:
-                    self._shutdowns.setdefault(serial, {})[entry.id] = signed(END.read_valid(entry.body, genesis, root))
-                case Kind.NIGHT_END:
-                    self._night_ends[entry.id] = signed(NIGHT_END.read_valid(entry.body, genesis, root))
-                case _:
-                    self._write_offs[entry.id] = signed(WRITE_OFF.read_valid(entry.body, genesis, root))
+            body = _DEFINITIONS[kind].read_valid(entry.body, genesis, self._root)
+            signed = Signed(entry.log_id, entry.seq, entry.id, entry.time_ms, body)
+            self._entries[kind][genesis.certificate.serial][entry.id] = signed
+            if isinstance(body, NightMark | SignOff):
+                self._companions[entry.log_id, entry.seq + 1] = body
+            self.version += 1
 
     def fold_money(self, batch: EntryBatch) -> None:
         """Add a batch of a money log."""
-        if batch.last_seq and not self._has_sales.get(batch.log_id):
-            self._has_sales[batch.log_id] = any(fields[KIND] in _SALE_KINDS for fields in batch.fields)
+        has_sales = self.has_sales(batch.log_id) or any(fields[KIND] in _SALE_KINDS for fields in batch.fields)
+        self.extend(batch.log_id, batch.last_seq, has_sales=has_sales)
+
+    def extend(self, log_id: bytes, last_seq: int, *, has_sales: bool = False) -> None:
+        """Record that a money log is stored up to `last_seq`."""
+        if last_seq > 0:
+            known_seq, had_sales = self._extents.get(log_id) or (0, False)
+            self._extents[log_id] = max(known_seq, last_seq), had_sales or has_sales
+            self.version += not known_seq or (has_sales and not had_sales)
+
+    def fold_postings(self, batch: EntryBatch) -> None:
+        """Add a batch of a control log."""
+        if Role.MANAGER in self.geneses[batch.log_id].certificate.roles:
+            for seq in (fields[SEQ] for fields in batch.fields if fields[KIND] in _POSTED_KINDS):
+                self._postings[batch.log_id] = max(seq, self._postings.get(batch.log_id) or 0)
+
+    # -- Logs ------------------------------------------------------------------------------------------------------
 
     def has_sales(self, log_id: bytes) -> bool:
         """Return False if no tap or sale of the log is stored, but at most drawer events, sign-ins and prints."""
-        return bool(self._has_sales.get(log_id))
+        return (extent := self._extents.get(log_id)) is not None and extent[1]
+
+    def last_seq(self, log_id: bytes) -> int:
+        """Return the highest stored seq of a money log, even beyond a gap, or 0."""
+        return 0 if (extent := self._extents.get(log_id)) is None else extent[0]
+
+    def logs(self, serial: int) -> list[bytes]:
+        """Return the sorted ids of a selling device's logs in all lanes."""
+        return sorted(self._logs.get(serial, ()))
 
     def money_logs(self, serial: int) -> list[bytes]:
         """Return the ids of a selling device's money logs that are not empty, oldest first."""
-        return self._oldest_first(log_id for log_id in self._money_logs.get(serial, ()) if log_id in self._has_sales)
+        money = (log_id for log_id in self._logs.get(serial, ()) if self.geneses[log_id].lane is Lane.MONEY)
+        return self._oldest_first(log_id for log_id in money if log_id in self._extents)
+
+    def has_postings(self, log_id: bytes) -> bool:
+        """Return True for a manager's log with a decision or a revocation, trusted or not."""
+        return log_id in self._postings
+
+    def awaited_postings(self) -> dict[bytes, int]:
+        """Return the seq of the last one in each such log, unless no gateway is known to acknowledge these logs."""
+        if not any(has_flag(genesis, LogFlag.ACKNOWLEDGES_DECISIONS) for genesis in self.geneses.values()):
+            return {}
+        return dict(self._postings.items())
+
+    # -- Entries ---------------------------------------------------------------------------------------------------
 
     def closes(self, serial: int) -> list[Signed[CloseBody]]:
-        """Return a device's trusted closes, oldest first. A shutdown of a release without CLOSE entries is one too."""
-        closes = self._trusted(self._closes.get(serial, {}).values())
-        with_close = {close.log_id for close in closes}
-        shutdowns = {end.log_id: end for end in self._trusted(self._shutdowns.get(serial, {}).values())}
-        closes += [self._as_close(end) for log_id, end in shutdowns.items() if log_id not in with_close]
-        rank = {log_id: index for index, log_id in enumerate(self._oldest_first({close.log_id for close in closes}))}
-        return sorted(closes, key=lambda close: (rank[close.log_id], close.seq))[:CLOSES_PER_DEVICE_MAX]
+        """Return a device's CLOSE entries, oldest first. Earlier releases also signed one at a shutdown."""
+        return self.in_order(self._trusted(Kind.CLOSE, serial))
 
-    def night_ends(self) -> list[NightEndBody]:
-        return [end.body for end in self._trusted(self._night_ends.values())]
+    def shutdowns(self, serial: int) -> list[Signed[EndBody]]:
+        """Return a device's END entries, which it signs at each shutdown and each close."""
+        return self._trusted(Kind.END, serial)
+
+    def marks(self, serial: int | None = None) -> list[Signed[NightMark]]:
+        """Return the NIGHT_MARK entries of one device, or of all."""
+        return self._trusted(Kind.NIGHT_MARK, serial)
+
+    def night_ends(self) -> list[Signed[NightEndBody]]:
+        return self._trusted(Kind.NIGHT_END)
 
     def write_offs(self) -> list[Signed[WriteOffBody]]:
-        return self._trusted(self._write_offs.values())
+        return self._trusted(Kind.WRITE_OFF)
 
-    @property
-    def night_end_count(self) -> int:
-        """The number of NIGHT_END entries, trusted or not. It is cheap enough to poll."""
-        return len(self._night_ends)
+    def sign_offs(self) -> list[Signed[SignOff]]:
+        return self._trusted(Kind.SIGN_OFF)
 
-    def _trusted(self, entries: Iterable[Signed[_Body]]) -> list[Signed[_Body]]:
+    def companion(self, entry: Signed[Any]) -> NightMark | SignOff | None:
+        """Return the body that precedes a CLOSE, NIGHT_END or WRITE_OFF; None if an earlier release wrote that."""
+        return self._companions.get((entry.log_id, entry.seq))
+
+    def is_retired(self, serial: int) -> bool:
+        return any(one.body.type is SignOffType.RETIRED and one.body.serial == serial for one in self.sign_offs())
+
+    def last_night(self) -> int | None:
+        """Return the last night of the event, if a manager has ended it."""
+        marks = Counter((mark.body.event, mark.body.night) for mark in self.marks())
+        ended = (night for event, night in marks if event is NightEvent.EVENT_ENDED)
+        return max(
+            (one for one in ended if marks[NightEvent.EVENT_ENDED, one] > marks[NightEvent.EVENT_RESUMED, one]),
+            default=None,
+        )
+
+    def in_order(self, entries: Iterable[Signed[_Body]]) -> list[Signed[_Body]]:
+        """Sort one device's closes, oldest first, and drop those beyond the limit."""
+        entries = list(entries)
+        rank = {log_id: index for index, log_id in enumerate(self._oldest_first({one.log_id for one in entries}))}
+        return sorted(entries, key=lambda entry: (rank[entry.log_id], entry.seq))[:CLOSES_PER_DEVICE_MAX]
+
+    def _trusted(self, kind: Kind, serial: int | None = None) -> list[Signed[Any]]:
+        by_author = self._entries[kind]
+        groups = by_author.values() if serial is None else [by_author.get(serial, {})]
+        entries = (entry for group in groups for entry in group.values())
         trusted = (entry for entry in entries if self._trust.counts(entry.log_id, entry.seq, entry.id))
         return sorted(trusted, key=lambda entry: (entry.log_id, entry.seq))
-
-    def _as_close(self, end: Signed[EndBody]) -> Signed[CloseBody]:
-        """An END names only its own process's money log. The genesis of its log names the earlier ones."""
-        last = () if end.body.money is None else (end.body.money,)
-        heads = {head.log_id: head for head in (*self.geneses[end.log_id].known_heads, *last) if head.seq}
-        lanes = {log_id: self.geneses[log_id].lane for log_id in heads if log_id in self.geneses}
-        money = tuple(head for log_id, head in heads.items() if lanes.get(log_id, Lane.MONEY) is Lane.MONEY)
-        return Signed(end.log_id, end.seq, end.id, end.time_ms, CloseBody(False, money, was_selling=False, seen=b""))
 
     def _oldest_first(self, log_ids: Iterable[bytes]) -> list[bytes]:
         """Order one device's logs so that each follows those that its genesis lists.

@@ -2,75 +2,163 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from typing import Final
 
-from mesh.views.night.completeness import DeviceProgress
+from mesh.views.night.division import OPEN_STATES, DeviceProgress
+from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
 from mesh.views.night.wording import Wording
 
-_CLOSE: Final = "At the end of the night, type 'close' there."
-_SETTLE: Final = "Keep a gateway running, and check its uplink."
+SETTLE: Final = "Keep a gateway running, and check its uplink."
 
 
-def describe_bar(
-    progress: DeviceProgress, presence: Presence, money: DeviceMoney, wording: Wording
-) -> tuple[SellingDevice, Problem | None]:
-    part, problem = progress.part, _problem(progress, presence, money, wording)
-    routine = _CLOSE if progress.state is DeviceState.ACTIVE else _SETTLE if progress.unsettled_entries else None
-    row = SellingDevice(
-        name=part.device.name,
-        serial=str(part.device.serial),
-        state=progress.state,
-        is_complete=progress.is_complete,
-        closed_ms=None if part.close is None else part.close.time_ms,
-        missing_entries=progress.missing_entries,
-        unsettled_entries=progress.unsettled_entries,
-        has_later_sales=part.has_later_sales,
-        presence=presence,
-        money=money,
-        action=routine if problem is None else problem.remedy,
-    )
-    return row, problem
+@dataclass(frozen=True, slots=True)
+class BarDescription:
+    """One device's row and problem in the report of night `night`."""
 
+    night: int
+    progress: DeviceProgress
+    presence: Presence
+    money: DeviceMoney
+    wording: Wording
+    remedies: Remedies
 
-def _problem(progress: DeviceProgress, presence: Presence, money: DeviceMoney, wording: Wording) -> Problem | None:
-    part, name, contact = progress.part, progress.part.device.name, presence.reached_by
-    write_off, severity = f"tapmesh night write-off {shlex.quote(name)} --tonight", Severity.BLOCKING
-    at_least = f", with at least {wording.money(money.missing_minor)} missing" if money.missing_minor else ""
-    reached = "" if contact is None else f" Last reached by {contact.name} at {wording.clock(contact.time_ms)}."
-    match progress.state:
-        case DeviceState.SILENT if presence.heard_ms is not None:
-            code, text = "silent", f"{name} is silent since {wording.clock(presence.heard_ms)}{at_least}.{reached}"
-            remedy = "Check its power, and send someone there with a phone."
-        case DeviceState.SILENT:
-            code, text = "silent", f"{name} has never been heard from{at_least}.{reached}"
-            remedy = f"Send someone there with a phone. If it is unused: {write_off}"
-        case DeviceState.WRITTEN_OFF if part.write_off is not None:
-            reason = f" ({part.write_off.body.reason})" if part.write_off.body.reason else ""
-            code, text, severity = "written_off", f"{name} is written off{reason}{at_least}.", Severity.WARNING
-            remedy = "If it turns up, start it: its sales still count."
-        case DeviceState.CLOSED | DeviceState.REVOKED if progress.missing_entries:
-            lacking = f"{_entries(progress.missing_entries)} not arrived"
-            code, text = "entries_missing", f"{name} is {progress.state}, but {lacking}{at_least}.{reached}"
-            remedy = "Keep it running, and connect it or send someone there with a phone."
-        case DeviceState.CLOSED if progress.unaccounted_logs:
-            code, text = "log_without_end", f"{name} has closed, but it lost its disk or was copied{at_least}."
-            remedy = f"Close any copy, and see 'tapmesh device history'. If the rest is lost: {write_off}"
-        case _:
+    def row(self) -> SellingDevice:
+        progress, part = self.progress, self.progress.part
+        return SellingDevice(
+            name=part.device.name,
+            serial=str(part.device.serial),
+            state=progress.state,
+            is_complete=progress.is_complete,
+            closed_ms=None if part.close is None else part.close.time_ms,
+            missing_entries=progress.missing_entries,
+            unsettled_entries=progress.unsettled_entries,
+            has_later_sales=part.has_later_sales,
+            presence=self.presence,
+            money=self.money,
+            action=self._action(),
+            label=self._name,
+        )
+
+    def problem(self) -> Problem | None:
+        """Return what is wrong with the device. Bars that have not opened share one problem instead."""
+        progress, part = self.progress, self.progress.part
+        match progress.state:
+            case DeviceState.WRITTEN_OFF:
+                return self._written_off()
+            case DeviceState.RETIRED:
+                text = f"{self._name} is retired, but has not closed night {self.night}{self._at_least}."
+                write_off = self.remedies.write_off([part.device], None)
+                return self._blocking("retired", text, f"If it can still be started, close it. Otherwise {write_off}")
+            case DeviceState.SILENT:
+                return self._silent()
+            case DeviceState.ACTIVE if part.current_night > self.night:
+                text = f"{self._name} is in night {part.current_night}, but has not closed night {self.night}."
+                return self._blocking("not_closed", text, self._close())
+            case DeviceState.ACTIVE if part.is_reopened:
+                text = f"{self._name} has sold since it closed night {self.night}."
+                return self._blocking("reopened", text, self._close())
+            case DeviceState.CLOSED | DeviceState.REVOKED if progress.is_lacking:
+                return self._lacking()
+            case _:
+                return None
+
+    def _action(self) -> str | None:
+        if (problem := self.problem()) is not None and (self.progress.is_complete or problem.code != "written_off"):
+            return problem.remedy
+        if self.progress.state is DeviceState.NOT_OPENED:
+            return f"Start and close it. If it is not in use, {self._write_off}"
+        if self.progress.state in OPEN_STATES:
+            return self._close()
+        return SETTLE if self.progress.unsettled_entries else None
+
+    def _close(self) -> str:
+        """Return how a running device closes this night. Typing `close` in a later night would close that one."""
+        part = self.progress.part
+        close_for = self.remedies.close_for(part.device, self.night)
+        if part.current_night > self.night:
+            return f"Its next close covers this night too. To complete it sooner, {close_for}"
+        if not part.numbers_nights:
+            return f"It runs an earlier release. When it has stopped selling and has synced, {close_for}"
+        if part.close is None and part.is_reopened:
+            return "When it has stopped selling, type 'close' there again."
+        if 0 < part.current_night < self.night and part.has_opened and not part.spans:
+            return f"It is still in night {part.current_night}: type 'close' there, and again at the end of this night."
+        return "At the end of the night, type 'close' there."
+
+    def _silent(self) -> Problem:
+        part, heard_ms = self.progress.part, self.presence.heard_ms
+        if heard_ms is None:
+            text = f"{self._name} has never been heard from{self._at_least}.{self._reached}"
+            return self._blocking(
+                "silent", text, f"Send someone there with a phone. If it is unused, {self._write_off}"
+            )
+        reopened = " It has sold since it closed." if part.is_reopened else ""
+        text = f"{self._name} is silent since {self.wording.clock(heard_ms)}{self._at_least}.{reopened}{self._reached}"
+        if not part.numbers_nights or part.current_night > self.night:
+            return self._blocking("silent", text, f"Check its power and its connection. {self._close()}")
+        remedy = f"Check its power, send someone there with a phone, and close it. If it is lost, {self._write_off}"
+        return self._blocking("silent", text, remedy)
+
+    def _lacking(self) -> Problem:
+        state, missing = self.progress.state, self.progress.missing_entries
+        if missing:
+            text = f"{self._name} is {state}, but {_entries(missing)} not arrived{self._at_least}.{self._reached}"
+            remedy = f"Connect it, or send someone there with a phone. If the entries are lost, {self._write_off}"
+            return self._blocking("entries_missing", text, remedy)
+        if self.progress.is_forked:
+            text = f"{self._name} has closed, but one of its logs has a fork{self._at_least}."
+            return self._blocking("log_without_end", text, f"Stop any copy of it, and {self._write_off}")
+        text = f"{self._name} has closed, but there are signs of payments there that have not arrived{self._at_least}."
+        remedy = f"Connect it, and close it again if it has sold since. If the entries are lost, {self._write_off}"
+        return self._blocking("entries_missing", text, remedy)
+
+    def _written_off(self) -> Problem | None:
+        """A device that was lost earlier is no news in a night in which it has nothing."""
+        part = self.progress.part
+        if part.write_off is None or (part.write_off.is_for_good and 0 < part.current_night < self.night):
             return None
-    return Problem(code, severity, name, text, remedy, money.missing_minor or None)
+        reason = f" ({part.write_off.reason})" if part.write_off.reason else ""
+        text, remedy = (
+            f"{self._name} is written off{reason}{self._at_least}.",
+            "If it turns up, start it: its sales still count.",
+        )
+        return Problem(
+            "written_off", Severity.WARNING, part.device.name, text, remedy, self.money.missing_minor or None
+        )
+
+    def _blocking(self, code: str, text: str, remedy: str) -> Problem:
+        name = self.progress.part.device.name
+        return Problem(code, Severity.BLOCKING, name, text, remedy, self.money.missing_minor or None)
+
+    @property
+    def _name(self) -> str:
+        return self.remedies.label(self.progress.part.device)
+
+    @property
+    def _write_off(self) -> str:
+        return self.remedies.write_off([self.progress.part.device], self.night)
+
+    @property
+    def _at_least(self) -> str:
+        missing_minor = self.money.missing_minor
+        return f", with at least {self.wording.money(missing_minor)} missing" if missing_minor else ""
+
+    @property
+    def _reached(self) -> str:
+        contact = self.presence.reached_by
+        return "" if contact is None else f" Last reached by {contact.name} at {self.wording.clock(contact.time_ms)}."
 
 
 def unsettled_problems(bars: Iterable[SellingDevice]) -> Iterator[Problem]:
     """Yield one problem for all bars that have finished, but whose entries the ledger has not acknowledged."""
-    open_states = {DeviceState.ACTIVE, DeviceState.SILENT}
-    if waiting := [bar for bar in bars if bar.unsettled_entries and bar.state not in open_states]:
+    if waiting := [bar for bar in bars if bar.unsettled_entries and bar.state not in OPEN_STATES]:
         subject = waiting[0].name if len(waiting) == 1 else f"{len(waiting)} bars"
         text = f"From {subject}, {_entries(sum(bar.unsettled_entries for bar in waiting))} not reached the ledger."
         amount = sum(bar.money.unsettled_minor for bar in waiting)
-        yield Problem("unsettled", Severity.BLOCKING, subject, text, _SETTLE, amount or None)
+        yield Problem("unsettled", Severity.BLOCKING, subject, text, SETTLE, amount or None)
 
 
 def _entries(number: int) -> str:

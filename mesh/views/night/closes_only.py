@@ -32,13 +32,16 @@ def is_bulk_log(genesis: Genesis) -> bool:
     return is_early_gateway or is_acknowledgement_log(genesis)
 
 
-def fold_closes(views: DeviceViews, geneses: Mapping[bytes, Genesis], batches: BatchReader) -> None:
+def fold_closes(
+    views: DeviceViews, geneses: Mapping[bytes, Genesis], batches: BatchReader, held_seq: Callable[[bytes], int]
+) -> None:
     """Fold into views that are empty, except for any revocations that the caller knows."""
     for log_id, genesis in geneses.items():
         views.open_log(log_id, genesis)
     for log_id, genesis in geneses.items():
         if genesis.lane is Lane.MONEY and genesis.certificate.roles & SELLING:
             _fold_first_sale(views, log_id, batches)
+            views.closes.extend(log_id, held_seq(log_id))
         elif genesis.lane is Lane.CONTROL and not is_bulk_log(genesis):
             for batch in batches(log_id, 1, ENTRY_SEQ_MAX):
                 _fold_control(views, geneses, batch)
@@ -57,6 +60,7 @@ def _fold_first_sale(views: DeviceViews, log_id: bytes, batches: BatchReader) ->
 
 
 def _fold_control(views: DeviceViews, geneses: Mapping[bytes, Genesis], batch: EntryBatch) -> None:
+    views.closes.fold_postings(batch)
     for index, (_, _, _, _, _, kind, body) in enumerate(batch.fields):
         if kind in REPLAYED_KINDS:
             views.fold_control(batch.front(index + 1).tail(index), geneses[batch.log_id])

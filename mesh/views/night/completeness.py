@@ -2,97 +2,95 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Container, Sequence
+from dataclasses import replace
 
-from mesh.core.kinds import Lane, Role
-from mesh.views.night.holdings import LogExtents
-from mesh.views.night.nights import DeviceNight, Night
+from mesh.entries.night_mark import SignOffType
+from mesh.views.night.division import DeviceNight, DeviceProgress, Night, NightProgress
+from mesh.views.night.holdings import LogExtents, has_ledger
+from mesh.views.night.inferred import measure_inferred_nights
+from mesh.views.night.nights import current_night
 from mesh.views.night.report import DeviceState
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceProgress:
-    part: DeviceNight
-    state: DeviceState
-    missing_entries: int
-    unsettled_entries: int
-    unaccounted_logs: int
-    """The money logs whose end is unknown although the device has closed: it lost its disk, or was copied."""
+def measure_nights(
+    holdings: LogExtents, nights: Sequence[Night], active: Container[int] = (), doubted: Container[int] = ()
+) -> list[NightProgress]:
+    """Compare all nights of :func:`~mesh.views.night.nights.find_nights` with the stored and settled entries.
 
-    @property
-    def is_complete(self) -> bool:
-        is_open = self.state in {DeviceState.ACTIVE, DeviceState.SILENT}
-        is_lacking = self.state is not DeviceState.WRITTEN_OFF and bool(self.missing_entries or self.unaccounted_logs)
-        return not (is_open or is_lacking or self.unsettled_entries)
-
-
-@dataclass(frozen=True, slots=True)
-class NightProgress:
-    night: Night
-    devices: tuple[DeviceProgress, ...]
-
-    @property
-    def is_complete(self) -> bool:
-        return bool(self.devices) and all(device.is_complete for device in self.devices)
-
-
-def measure_nights(holdings: LogExtents, nights: Sequence[Night], active: Container[int] = ()) -> list[NightProgress]:
-    """Compare each night of :func:`~mesh.views.night.nights.find_nights` with the stored and settled entries."""
-    revoked = holdings.views.trust.revocations
-    has_ledger = any(Role.SETTLEMENT in one.roles and one.serial not in revoked for one in holdings.views.devices.all())
-    excused: dict[int, set[bytes]] = {}
+    `active` has the serials of the running devices, and `doubted` those of the devices whose taps wristbands show
+    without an entry. Such taps, and managers' decisions, state no night, so they hold up the newest.
+    """
+    if holdings.views.closes.is_inferred:
+        return measure_inferred_nights(holdings, active)
+    gauge, newest = _Gauge(holdings, active), current_night(nights).number
     return [
         NightProgress(
             night,
-            tuple(
-                _measure(holdings, part, excused.setdefault(part.device.serial, set()), active, has_ledger=has_ledger)
-                for part in night.devices
-            ),
+            tuple(gauge.measure(night, part, doubted if night.number == newest else ()) for part in night.devices),
+            gauge.unsettled_decisions() if night is nights[-1] else 0,
         )
         for night in nights
     ]
 
 
-def _measure(
-    holdings: LogExtents, part: DeviceNight, excused: set[bytes], active: Container[int], *, has_ledger: bool
-) -> DeviceProgress:
-    """`excused` collects the device's logs that a write-off has given up, for the following nights."""
-    serial, trust = part.device.serial, holdings.views.trust
-    is_revoked = serial in trust.revocations
-    known = dict(part.heads)
-    for log_id, seq in _cutoffs(holdings, part):
-        known[log_id] = max(seq, known.get(log_id, 0))
-    held = {log_id: max(0, holdings.held_seq(log_id)) for log_id in (*known, *part.logs)}
-    missing = sum(max(0, seq - held[log_id]) for log_id, seq in known.items() if log_id not in excused)
-    unsettled = sum(max(0, seq - max(0, holdings.settled_seq(log_id))) for log_id, seq in held.items() if has_ledger)
-    unaccounted = sum(
-        held[log_id] > known.get(log_id, 0) or trust.contested_from(log_id) is not None
-        for log_id in part.logs
-        if part.close is not None and not is_revoked
-    )
-    if part.close is not None:
-        state = DeviceState.CLOSED
-    else:
-        state = DeviceState.REVOKED if is_revoked else DeviceState.ACTIVE if serial in active else DeviceState.SILENT
-    is_awaited = state is DeviceState.SILENT or (state is not DeviceState.ACTIVE and bool(missing or unaccounted))
-    if part.write_off is not None and (is_awaited or (state is DeviceState.ACTIVE and part.write_off.body.night)):
-        state = DeviceState.WRITTEN_OFF
-        excused.update(held)
-    return DeviceProgress(part, state, missing, unsettled, unaccounted)
+class _Gauge:
+    def __init__(self, holdings: LogExtents, active: Container[int]) -> None:
+        self._holdings, self._active, self._has_ledger = holdings, active, has_ledger(holdings.views)
+        closes = holdings.views.closes
+        sign_offs = [entry.body for entry in closes.sign_offs()]
+        self._retired = {one.serial for one in sign_offs if one.type is SignOffType.RETIRED}
+        self._given_up = {one.serial for one in sign_offs if one.type in {SignOffType.WRITTEN_OFF, SignOffType.LOST}}
+        self._given_up |= {entry.body.serial for entry in closes.write_offs() if closes.companion(entry) is None}
 
+    def unsettled_decisions(self) -> int:
+        postings = self._holdings.views.closes.awaited_postings()
+        return sum(self._has_ledger and self._holdings.settled_seq(log_id) < seq for log_id, seq in postings.items())
 
-def _cutoffs(holdings: LogExtents, part: DeviceNight) -> Iterator[tuple[bytes, int]]:
-    """Yield the last trusted seq of the money logs of a device that was revoked before it closed."""
-    statements = () if part.close else holdings.views.trust.revocations.holding(part.device.serial)
-    for log_id, position in (item for statement in statements for item in statement.cut.items()):
-        genesis = holdings.views.closes.geneses.get(log_id)
-        if genesis is None or genesis.lane is Lane.MONEY:
-            yield log_id, position.seq
+    def measure(self, night: Night, part: DeviceNight, doubted: Container[int]) -> DeviceProgress:
+        holdings, serial, trust = self._holdings, part.device.serial, self._holdings.views.trust
+        held = {log_id: min(seq, max(0, holdings.held_seq(log_id))) for log_id, seq in part.known.items()}
+        missing = sum(seq - held[log_id] for log_id, seq in part.known.items())
+        if serial in trust.revocations:
+            missing = sum(max(0, self._trusted_seq(part, log_id) - seq) for log_id, seq in held.items())
+        unsettled = sum(
+            max(0, seq - max(0, holdings.settled_seq(log))) for log, seq in held.items() if self._has_ledger
+        )
+        is_trusted = serial not in trust.revocations
+        is_forked = is_trusted and any(trust.contested_from(log_id) is not None for log_id in part.spans)
+        has_missing_money = is_trusted and serial in doubted and serial not in self._given_up
+        progress = DeviceProgress(part, self._state(night, part), missing, unsettled, is_forked, has_missing_money)
+        return replace(progress, state=DeviceState.WRITTEN_OFF) if self._is_written_off(night, progress) else progress
+
+    def _trusted_seq(self, part: DeviceNight, log_id: bytes) -> int:
+        """Nobody waits for the entries of a revoked device beyond its cutoff."""
+        cutoffs = self._holdings.views.trust.revocations.cuts(part.device.serial, log_id)
+        return min(part.known[log_id], max((cutoff.seq for cutoff in cutoffs if cutoff is not None), default=0))
+
+    def _state(self, night: Night, part: DeviceNight) -> DeviceState:
+        serial = part.device.serial
+        if part.close is not None or night.is_corrections:
+            return DeviceState.CLOSED
+        if serial in self._holdings.views.trust.revocations:
+            return DeviceState.REVOKED
+        if serial in self._active:
+            return DeviceState.ACTIVE
+        if serial in self._retired:
+            return DeviceState.RETIRED
+        return DeviceState.SILENT if part.has_opened else DeviceState.NOT_OPENED
+
+    def _is_written_off(self, night: Night, progress: DeviceProgress) -> bool:
+        """A device that was lost for good is awaited again while it runs, except in the nights that it has left."""
+        part = progress.part
+        if part.write_off is None:
+            return False
+        if progress.state is DeviceState.ACTIVE:
+            return not part.write_off.is_for_good or part.current_night > night.number
+        return progress.is_lacking or progress.state not in {DeviceState.CLOSED, DeviceState.REVOKED}
 
 
 def awaited_devices(progress: Sequence[NightProgress]) -> list[DeviceProgress]:
-    """Return the devices that keep a report of the whole event provisional, each with its first incomplete night."""
+    """Return the devices that keep a report of these nights provisional, each with its first incomplete night."""
     awaited: dict[int, DeviceProgress] = {}
     for device in (device for night in progress for device in night.devices if not device.is_complete):
         awaited.setdefault(device.part.device.serial, device)

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.kinds import Role
 from mesh.views.device_views import DeviceViews
 
 
@@ -40,3 +41,10 @@ class Holdings(LogExtents, Protocol):
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
+
+
+def has_ledger(views: DeviceViews) -> bool:
+    """Return True if the venue has a settlement service, whose acknowledgements a night then waits for."""
+    return any(
+        Role.SETTLEMENT in one.roles and one.serial not in views.trust.revocations for one in views.devices.all()
+    )

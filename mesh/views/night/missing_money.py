@@ -16,8 +16,10 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING
+from mesh.entries.end import UnfinishedTap
 from mesh.entries.transaction import MOVED_AWAY
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id
+from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
 from mesh.views.night.wristbands import TapReader
@@ -45,6 +47,10 @@ class MissingMoney:
     def at_least_minor(self) -> int:
         return max(self.debits_minor + self.credits_minor, abs(self.settled_minor))
 
+    @property
+    def has_any(self) -> bool:
+        return bool(self.at_least_minor or self.shared_debits_minor or self.shared_credits_minor)
+
 
 class _MissingWrites(NamedTuple):
     writer: DeviceCertificate
@@ -58,11 +64,7 @@ def find_missing_money(
 ) -> defaultdict[int | None, MissingMoney]:
     """Return the evidence by device serial; None stands for the authors of unknown logs. `cards` may have gaps."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
-    unfinished = {
-        (stopped.device.serial, tap.card, tap.amount_minor)
-        for stopped in holdings.views.ends.ended(holdings.views.trust.counts)
-        for tap in stopped.unfinished
-    }
+    unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
     writers = _Writers(holdings)
     for card in sorted(cards)[:WRISTBANDS_MAX]:
         for writer, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
@@ -76,6 +78,17 @@ def find_missing_money(
     for serial, amount_minor in _settled_elsewhere(holdings, logs):
         missing[serial].settled_minor += amount_minor
     return missing
+
+
+def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
+    """Yield the taps that devices reported as unfinished. An archive of 73e99c44 disregards those before a restart."""
+    if views.closes.is_inferred:
+        stopped = views.ends.ended(views.trust.counts)
+        return ((reader.device.serial, tap) for reader in stopped for tap in reader.unfinished)
+    serials = (device.serial for device in views.devices.all())
+    return (
+        (serial, tap) for serial in serials for end in views.closes.shutdowns(serial) for tap in end.body.unfinished
+    )
 
 
 def _missing_writes(holdings: Holdings, reader: TapReader, writers: _Writers, card: bytes) -> Iterator[_MissingWrites]:

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from mesh.core.kinds import SELLING, Role
+from mesh.views.night.division import Night
 from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.views.night.missing_money import MissingMoney, find_missing_money
-from mesh.views.night.nights import Night
 from mesh.views.night.registers import MoneyLog, read_registers
 from mesh.views.night.report import Case, DeviceMoney, Drawer, EventTotals, Loss, MoneyPlaces, Problem, Severity
 from mesh.views.night.wording import Wording
@@ -30,6 +30,8 @@ class MoneySection:
     drawers: tuple[Drawer, ...]
     losses: tuple[Loss, ...]
     problems: tuple[Problem, ...]
+    doubted: frozenset[int]
+    """The serials of the devices with any evidence of missing entries, in the whole event."""
 
 
 def money_section(
@@ -61,11 +63,12 @@ def money_section(
             *loss_problems(losses, cases, wording),
             *_unattributed_problems(holdings, missing, wording),
         ),
+        doubted=frozenset(serial for serial, found in missing.items() if serial is not None and found.has_any),
     )
 
 
 def _logs_of(nights: Iterable[Night]) -> set[bytes]:
-    return {log_id for night in nights for part in night.devices for log_id in part.logs}
+    return {log_id for night in nights for part in night.devices for log_id in part.spans}
 
 
 def _device_money(logs: Sequence[MoneyLog], missing: MissingMoney) -> DeviceMoney:

@@ -1,224 +1,136 @@
 """Divide the selling devices' money logs into nights (docs/spec/night.md).
 
-A device's night ends at its next close, and the logs that it opens afterwards belong to the following night. A mere
-shutdown is passed over if the night demonstrably went on: the close of another device, or a NIGHT_END entry, names a
-log that the device opened after it. A night is therefore the earliest consistent cut of closes. Whoever has all the
-closes of that cut computes the same one, whatever else arrives later.
+Each money log states its night, and so does each close. No clock takes part, and neither does a stop or a restart.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import count
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import TypeAlias
 
-from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING
-from mesh.entries.night import (
-    EVERY_NIGHT,
-    PREFIX_BYTES,
-    CloseBody,
-    NightEndBody,
-    RosterRow,
-    WriteOffBody,
-    serial_suffix,
-)
+from mesh.core.log_flags import stated_night
+from mesh.entries.night import NightEndBody, serial_suffix
+from mesh.entries.night_mark import NightEvent
+from mesh.limits import NIGHTS_MAX
 from mesh.views.device_views import DeviceViews
-from mesh.views.monitoring.closes import Signed
+from mesh.views.night.division import WHOLE_LOG, DeviceNight, Night
+from mesh.views.night.inferred import inferred_nights
+from mesh.views.night.record import DeviceRecord, merge_heads
+from mesh.views.night.unnumbered import UnnumberedHistory
+
+_Spans: TypeAlias = dict[int, dict[bytes, range]]
+"""The seqs of one device's money logs, by night and log id."""
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceNight:
-    """One selling device's part of one night."""
-
-    device: DeviceCertificate
-    close: Signed[CloseBody] | None
-    heads: Mapping[bytes, int]
-    """The last seq of each money log that its closes have named, in this night or an earlier one."""
-    logs: tuple[bytes, ...]
-    """The ids of its stored money logs that belong to this night, oldest first."""
-    has_later_sales: bool
-    write_off: Signed[WriteOffBody] | None
-
-
-@dataclass(frozen=True, slots=True)
-class Night:
-    number: int
-    devices: tuple[DeviceNight, ...]
-    is_ended: bool
-    """True once `tapmesh night close` has archived it."""
-
-    def part_of(self, serial: int) -> DeviceNight | None:
-        return next((part for part in self.devices if part.device.serial == serial), None)
-
-    def is_running(self, active: Container[int]) -> bool:
-        return not self.is_ended and any(part.close is None and part.device.serial in active for part in self.devices)
-
-    def end_body(self) -> NightEndBody:
-        """Return the statement that ends this night with its present devices and logs."""
-        rows = (
-            RosterRow(serial_suffix(part.device.serial), b"".join(part.logs[-1:])[:PREFIX_BYTES], bool(part.close))
-            for part in self.devices
-        )
-        return NightEndBody(self.number, tuple(rows))
-
-
-def find_nights(views: DeviceViews, active: Container[int] = ()) -> list[Night]:
-    """Return the nights that have begun, oldest first; always at least one. A night begins with a sale or a tap.
-
-    `active` has the serials of the devices that are running. If one of them has yet to close, it is going to name the
-    logs of restarted devices, so those count as open already.
-    """
-    write_offs, ends = views.closes.write_offs(), views.closes.night_ends()
-    histories = [
-        _History(views, device, [entry for entry in write_offs if entry.body.serial == device.serial])
-        for device in views.devices.all()
-        if device.roles & SELLING
-    ]
-    nights: list[Night] = []
-    for attempt in count():
-        number = len(nights) + 1
-        night_ends = [end for end in ends if end.night == number]
-        roster = [row for end in night_ends for row in end.roster]
-        named = {row.device for row in roster}
-        members = [history for history in histories if not night_ends or history.suffix in named]
-        begun = {item for history in histories for item in history.seen_items()}
-        cursors = [_Cursor(history, number, begun if attempt else None) for history in members]
-        _find_cut(cursors, roster, () if night_ends else active)
-        night = Night(number, tuple(cursor.finish() for cursor in cursors), bool(night_ends))
-        is_last = not any(history.has_more() for history in histories)
-        # Devices that were merely started and stopped before the event make no night.
-        if is_last or night.is_ended or any(map(_has_business, night.devices)):
-            nights.append(night)
-        if is_last:
-            break
+def find_nights(views: DeviceViews) -> list[Night]:
+    """Return the nights that have begun, oldest first; always at least one. Any corrections come last."""
+    if views.closes.is_inferred:
+        return inferred_nights(views)
+    sign_offs, archives = defaultdict(list), defaultdict[int, list[NightEndBody]](list)
+    for entry in views.closes.sign_offs():
+        sign_offs[entry.body.serial].append(entry)
+    for end in views.closes.night_ends():
+        archives[min(end.body.night, NIGHTS_MAX)].append(end.body)
+    records = [DeviceRecord(views, one, sign_offs[one.serial]) for one in views.devices.all() if one.roles & SELLING]
+    unnumbered = UnnumberedHistory(views, records, archives)
+    newest = max(opened_night(views), *archives, *(close.night for one in records for close in one.closes), 1)
+    newest = max([newest, *(night for one in records for night in _nights_with_sales(views, one, unnumbered, newest))])
+    last = views.closes.last_night()
+    total = newest if last is None else last + 1
+    devices = [_DeviceNights(views, record, unnumbered, newest, total) for record in records]
+    nights = [_night(number, devices, archives.get(number, ())) for number in range(1, (last or newest) + 1)]
+    if last is not None and (late := tuple(one.part(total) for one in devices if one.spans[total])):
+        nights.append(Night(total, late, total in archives, is_corrections=True))
     return nights
 
 
-def _has_business(part: DeviceNight) -> bool:
-    is_excused = part.write_off is not None and part.write_off.body.night != EVERY_NIGHT
-    return bool(part.logs or part.heads or is_excused or (part.close and part.close.body.is_final))
+def current_night(nights: Sequence[Night]) -> Night:
+    """Return the newest night that has begun, which is the last one once the event has ended."""
+    return next(night for night in reversed(nights) if not night.is_corrections)
 
 
-def current_night(nights: Sequence[Night], active: Container[int]) -> Night:
-    """Return the first night in which a device is still selling, or else the newest."""
-    return next((night for night in nights if night.is_running(active)), nights[-1])
+def opened_night(views: DeviceViews) -> int:
+    """Return the newest night that a device has said it opened, closed or sold in, or 0."""
+    view = views.closes
+    marks = (mark.body for mark in view.marks())
+    newest = max((mark.night for mark in marks if mark.event in {NightEvent.OPENED, NightEvent.CLOSED}), default=0)
+    for log_id, genesis in view.geneses.items():
+        is_later = (night := stated_night(genesis) or 0) > newest
+        if is_later and view.has_sales(log_id) and not _is_cut_off(views, log_id):
+            newest = night
+    return newest
 
 
-def reopened_logs(nights: Sequence[Night], views: DeviceViews, own_serial: int) -> bytes:
-    """Return the `seen` field of a CLOSE: the newest money log of each other device that has closed before."""
-    newest = {
-        part.device.serial: part.logs[-1][:PREFIX_BYTES] for night in nights for part in night.devices if part.logs
-    }
-    reopened = (serial for serial in newest if serial != own_serial and views.closes.closes(serial))
-    return b"".join(serial_suffix(serial) + newest[serial] for serial in reopened)
+def _is_cut_off(views: DeviceViews, log_id: bytes) -> bool:
+    return views.trust.is_revoked(log_id) and not views.trust.log_trust(log_id).counted_to
 
 
-class _History:
-    """The closes and money logs of a device that no night has taken yet."""
+def _divide(record: DeviceRecord, unnumbered: UnnumberedHistory, newest: int) -> Iterator[tuple[int, bytes, range]]:
+    for log_id in record.known:
+        night = unnumbered.fixed.get(log_id) or record.stated.get(log_id)
+        for number, span in ({night: WHOLE_LOG} if night else unnumbered.divide(record, log_id, newest)).items():
+            yield number, log_id, span
+
+
+def _nights_with_sales(
+    views: DeviceViews, record: DeviceRecord, unnumbered: UnnumberedHistory, newest: int
+) -> Iterator[int]:
+    """A thief's sales begin no night."""
+    for night, log_id, span in _divide(record, unnumbered, newest):
+        if views.closes.has_sales(log_id) and record.is_trusted(log_id) and not (record.is_revoked and span.start):
+            yield night
+
+
+def _night(number: int, devices: Sequence[_DeviceNights], ends: Sequence[NightEndBody]) -> Night:
+    """An archived night waits for the devices that it lists, and for any other that has money in it."""
+    listed = {row.device for end in ends for row in end.roster}
+    members = (one for one in devices if not ends or one.suffix in listed or one.spans[number])
+    return Night(number, tuple(one.part(number) for one in members), bool(ends))
+
+
+class _DeviceNights:
+    """One device's money logs by night. Whatever lies beyond night `total` counts in that one."""
 
     def __init__(
-        self, views: DeviceViews, device: DeviceCertificate, write_offs: Sequence[Signed[WriteOffBody]]
+        self, views: DeviceViews, record: DeviceRecord, unnumbered: UnnumberedHistory, newest: int, total: int
     ) -> None:
-        self.device, self.write_offs = device, write_offs
-        self.geneses, self.has_sales = views.closes.geneses, views.closes.has_sales
-        self.closes, self.logs = views.closes.closes(device.serial), views.closes.money_logs(device.serial)
-        if device.serial in views.trust.revocations:  # A thief's sales begin no night.
-            self.logs = [log_id for log_id in self.logs if views.trust.log_trust(log_id).counted_to]
-        self.suffix = serial_suffix(device.serial)
-        self.heads: dict[bytes, int] = {}
-        self.taken: set[bytes] = set()
-        """The prefixes of the logs that belong to earlier nights."""
+        self._views, self._record, self._unnumbered = views, record, unnumbered
+        self.suffix = serial_suffix(record.device.serial)
+        self.spans: _Spans = defaultdict(dict)
+        for night, log_id, span in _divide(record, unnumbered, newest):
+            spans = self.spans[min(night, total)]
+            spans[log_id] = range(spans.get(log_id, span).start, span.stop)
+        self._last_sold = max(
+            (night for night, spans in self.spans.items() if any(map(views.closes.has_sales, spans))), default=0
+        )
+        own_closes = (close.night for close in record.closes if not close.by_manager)
+        self._current = max(record.stated_night, self._last_sold, *own_closes)
 
-    def seen_items(self) -> set[bytes]:
-        """Return the remaining logs as a CLOSE would name them."""
-        return {self.suffix + log_id[:PREFIX_BYTES] for log_id in self.logs}
+    def _known(self, first: int, last: int) -> dict[bytes, int]:
+        nights = (spans for night, spans in self.spans.items() if first <= night <= last)
+        return merge_heads((log, min(self._record.known[log], span[-1])) for one in nights for log, span in one.items())
 
-    def names_sales(self, close: Signed[CloseBody]) -> bool:
-        """Return True if a close names a remaining log that has sales, or that has not arrived."""
-        new = (head.log_id for head in close.body.money if head.log_id[:PREFIX_BYTES] not in self.taken)
-        return any(self.has_sales(log_id) or log_id not in self.logs for log_id in new)
-
-    def has_more(self) -> bool:
-        return any(map(self.has_sales, self.logs)) or any(map(self.names_sales, self.closes))
-
-    def logs_after(self, close: Signed[CloseBody]) -> list[bytes]:
-        """Return the remaining logs that were opened after a close. Only after the loss of a disk does time decide."""
-        named = {head.log_id for head in close.body.money}
-        return [
-            log_id
-            for log_id in self.logs
-            if log_id not in named
-            and (
-                any(head.log_id == close.log_id for head in self.geneses[log_id].known_heads)
-                or self.geneses[log_id].time_ms > close.time_ms
-            )
-        ]
-
-
-class _Cursor:
-    """The search for a device's close in one night. `begun` names the remaining logs; None in the first night."""
-
-    def __init__(self, history: _History, night: int, begun: set[bytes] | None) -> None:
-        self.history = history
-        self._write_off = next((one for one in history.write_offs if one.body.night in {night, EVERY_NIGHT}), None)
-        self._until_ms = next((one.time_ms for one in history.write_offs if one.body.night == night), None)
-        """A device that is written off for this night only does its further business in the next."""
-        self._candidates = (close for close in history.closes if self._may_close(close, begun))
-        self.close = next(self._candidates, None)
-
-    def _may_close(self, close: Signed[CloseBody], begun: set[bytes] | None) -> bool:
-        """An idle shutdown between two nights must not pass for the close of the second."""
-        if self._until_ms is not None and close.time_ms > self._until_ms:
-            return False
-        has_sold = self.history.names_sales(close)
-        return begun is None or close.body.is_final or has_sold or not begun.isdisjoint(close.body.seen_logs())
-
-    def include(self, prefix: bytes) -> bool:
-        """Pass over the shutdowns that do not name a log, which need not be stored. Return True if there was one."""
-        before = self.close
-        while prefix not in self.history.taken and (close := self.close) is not None and not close.body.is_final:
-            if any(head.log_id.startswith(prefix) for head in close.body.money):
-                break
-            self.close = next(self._candidates, None)
-        return self.close is not before
-
-    def finish(self) -> DeviceNight:
-        """Remove this night's closes and logs from the history, and return them."""
-        history, close, until_ms = self.history, self.close, self._until_ms
-        if close is not None:
-            later, end = history.logs_after(close), history.closes.index(close) + 1
-        elif until_ms is not None:
-            later = [log_id for log_id in history.logs if history.geneses[log_id].time_ms > until_ms]
-            end = sum(one.time_ms <= until_ms for one in history.closes)
-        else:
-            later, end = [], len(history.closes)
-        heads = dict(history.heads)
-        for head in (head for taken in history.closes[:end] for head in taken.body.money):
-            heads[head.log_id] = max(head.seq, heads.get(head.log_id, 0))
-        history.heads, history.closes = heads, history.closes[end:]
-        logs, history.logs = tuple(log_id for log_id in history.logs if log_id not in later), later
-        history.taken |= {log_id[:PREFIX_BYTES] for log_id in (*logs, *history.heads)}
-        has_later_sales = any(map(history.has_sales, later))
-        return DeviceNight(history.device, close, history.heads, logs, has_later_sales, self._write_off)
-
-
-def _find_cut(cursors: Sequence[_Cursor], roster: Iterable[RosterRow], active: Container[int]) -> None:
-    """Advance the cursors until no close names a log beyond another device's close."""
-    by_suffix = {cursor.history.suffix: cursor for cursor in cursors}
-    movable = dict(by_suffix)
-    for row in roster:
-        if row.last_log and row.device in by_suffix:
-            by_suffix[row.device].include(row.last_log)
-        if row.is_closed:
-            movable.pop(row.device, None)
-    has_moved = True
-    while has_moved:
-        witnesses = [cursor.close.body for cursor in cursors if cursor.close and cursor.close.body.was_selling]
-        seen = set[bytes]().union(*(close.seen_logs() for close in witnesses))
-        if any(cursor.close is None and cursor.history.device.serial in active for cursor in cursors):
-            seen |= {item for cursor in cursors for item in cursor.history.seen_items()}
-        has_moved = False
-        for item in seen:
-            if (cursor := movable.get(item[:PREFIX_BYTES])) is not None:
-                has_moved |= cursor.include(item[PREFIX_BYTES:])
+    def part(self, night: int) -> DeviceNight:
+        record, spans = self._record, self.spans[night]
+        known = self._known(night, night)
+        close = record.close_for(night, known)
+        write_off = record.write_off_for(night, known)
+        write_off = write_off or self._unnumbered.write_off_for(record, night, last_sold=self._last_sold)
+        if close is not None and close.night > night:  # It may have moved on before the evening was over.
+            known = self._known(night, close.night)
+        is_reopened = close is None and record.has_closed(night)
+        was_opened = any(mark.event is NightEvent.OPENED and mark.night == night for mark in record.marks)
+        return DeviceNight(
+            device=record.device,
+            spans={log_id: span for log_id, span in spans.items() if log_id in record.logs},
+            known=known,
+            close=close,
+            write_off=write_off,
+            is_reopened=is_reopened,
+            has_later_sales=is_reopened or self._last_sold > night,
+            current_night=self._current,
+            has_opened=bool(spans) or was_opened or not any(one.night == night - 1 for one in record.closes),
+            numbers_nights=record.numbers_nights,
+        )

@@ -9,10 +9,10 @@ from enum import StrEnum
 from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.views.night.completeness import DeviceProgress, awaited_devices, measure_nights
+from mesh.views.night.completeness import awaited_devices, measure_nights
+from mesh.views.night.division import OPEN_STATES, DeviceProgress
 from mesh.views.night.holdings import LogExtents
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import DeviceState
 
 _NAMES_PER_CELL_MAX: Final = 10
 
@@ -37,12 +37,15 @@ class Finality:
 
     is_provisional: bool
     awaited: tuple[AwaitedDevice, ...]
+    has_unsettled_decisions: bool = False
 
     def lines(self) -> Iterator[str]:
         """Yield the note that ends a provisional text report, where a terminal still shows it."""
         names: defaultdict[WaitReason, list[str]] = defaultdict(list)
         for awaited in self.awaited:
             names[awaited.reason].append(awaited.device.name)
+        if self.has_unsettled_decisions:
+            names[WaitReason.NOT_SETTLED].append("a manager's decision")
         reasons = "; ".join(f"{reason.replace('_', ' ')}: {', '.join(names[reason])}" for reason in names)
         if self.is_provisional:
             yield f"This report is provisional ({reasons or 'no bar is known to have closed'}). See 'tapmesh night'."
@@ -66,16 +69,15 @@ class Finality:
         return ((*row, cell if index else "provisional") for index, row in enumerate(table))
 
 
-def find_finality(logs: LogExtents) -> Finality:
-    """Decide by the rules of `tapmesh night`. A sale after a close begins a night, which is then incomplete."""
-    progress = measure_nights(logs, find_nights(logs.views))
+def find_finality(logs: LogExtents, night: int | None = None) -> Finality:
+    """Decide by the rules of `tapmesh night`, for the whole event or for the nights up to `night`."""
+    progress = measure_nights(logs, find_nights(logs.views))[:night]
     awaited = (AwaitedDevice(one.part.device, _reason(one)) for one in awaited_devices(progress))
-    return Finality(not all(night.is_complete for night in progress), tuple(awaited))
+    is_deciding = any(one.unsettled_decisions for one in progress)
+    return Finality(not all(one.is_complete for one in progress), tuple(awaited), is_deciding)
 
 
 def _reason(progress: DeviceProgress) -> WaitReason:
-    if progress.state in {DeviceState.ACTIVE, DeviceState.SILENT}:
+    if progress.state in OPEN_STATES:
         return WaitReason.NOT_CLOSED
-    if progress.state is not DeviceState.WRITTEN_OFF and (progress.missing_entries or progress.unaccounted_logs):
-        return WaitReason.ENTRIES_MISSING
-    return WaitReason.NOT_SETTLED
+    return WaitReason.ENTRIES_MISSING if progress.is_lacking else WaitReason.NOT_SETTLED

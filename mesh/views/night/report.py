@@ -16,6 +16,9 @@ class DeviceState(StrEnum):
     CLOSED = "closed"
     ACTIVE = "active"
     SILENT = "silent"
+    NOT_OPENED = "not_opened"
+    """It closed the previous night, is not running, and has recorded nothing since, as far as is known."""
+    RETIRED = "retired"
     WRITTEN_OFF = "written_off"
     REVOKED = "revoked"
 
@@ -94,11 +97,13 @@ class SellingDevice:
     """The number of this night's entries that are known to exist, but are not stored here."""
     unsettled_entries: int
     has_later_sales: bool
-    """True if it has sold since its close. That belongs to the next night."""
+    """True if it has sold since it closed this night: in this night again, or in a later one."""
     presence: Presence
     money: DeviceMoney
     action: str | None
     """The operator's next step; None if there is nothing to do."""
+    label: str = ""
+    """Its name, with its fingerprint if another device has the same."""
 
 
 @dataclass(frozen=True, slots=True)

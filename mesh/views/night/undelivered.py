@@ -17,7 +17,7 @@ from mesh.core.zone import plain_zone
 from mesh.entries.wristband_record import key_id
 from mesh.views.device_views import DeviceViews
 from mesh.views.monitoring.urgent_updates import UrgentUpdate
-from mesh.views.night.nights import find_nights
+from mesh.views.night.nights import current_night, find_nights
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,15 +69,10 @@ def find_undelivered(
 
 
 def open_bars(views: DeviceViews) -> list[DeviceCertificate]:
-    """Return the readers and tills that are not revoked, written off or closed for the newest night, by name.
-
-    A bar that was merely shut down may start again at any time, so it is open until all bars have stopped.
-    """
-    night = find_nights(views, {device.serial for device in views.devices.all()})[-1]
-    parts = [part for part in night.devices if not part.write_off and part.device.serial not in views.trust.revocations]
-    if all(part.close for part in parts):
-        return []
-    return [part.device for part in parts if not (part.close and part.close.body.is_final)]
+    """Return the readers and tills that are not revoked, written off or closed for the newest night, by name."""
+    night = current_night(find_nights(views))
+    parts = (part for part in night.devices if not (part.close or part.write_off))
+    return [part.device for part in parts if part.device.serial not in views.trust.revocations]
 
 
 def _count_by_zone(bars: Iterable[DeviceCertificate], zones: Mapping[int, str]) -> Counter[str | None]:

@@ -4,121 +4,17 @@ import random
 
 import pytest
 
-from mesh.core.chain import KnownHead, parse_genesis, validate_batch
+from mesh.core.chain import KnownHead
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
 from mesh.core.revocation import parse_revocation
-from mesh.device.closing import closing_drafts, has_unknown_night_ended, is_close_final, is_close_overdue, is_closed
-from mesh.entries.end import EndBody
-from mesh.entries.night import (
-    EVERY_NIGHT,
-    BadNightEntry,
-    CloseBody,
-    WriteOffBody,
-    decode_close,
-    decode_night_end,
-    decode_write_off,
-)
-from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX
-from mesh.views.device_views import DeviceViews
+from mesh.entries.night import BadNightEntry, CloseBody, decode_close, decode_night_end, decode_write_off
+from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType, decode_night_mark, decode_sign_off
+from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
 from mesh.views.night.completeness import measure_nights
-from mesh.views.night.nights import current_night, find_nights
-from tests.factory import NOON_MS, LogWriter, Venue
-
-
-def head(log):
-    return KnownHead(log.log_id, log.head_seq, log.head_id)
-
-
-class Replica:
-    """The views of some logs. `settled` is None if the ledger has everything."""
-
-    def __init__(self, venue, logs, settled=None):
-        self.views, self.held, self.settled = DeviceViews(venue.root), {}, settled
-        for log in logs:
-            self.views.fold(validate_batch(log.log_id, log.entries), parse_genesis(log.entries[0], venue.root), None)
-            self.held[log.log_id] = log.head_seq
-
-    def held_seq(self, log_id):
-        return self.held.get(log_id, -1)
-
-    def settled_seq(self, log_id):
-        return (self.held if self.settled is None else self.settled).get(log_id, -1)
-
-    def nights(self, *active):
-        """Return for each night the state of every bar that it still waits for."""
-        serials = {bar.serial for bar in active}
-        return [
-            {one.part.device.name: one.state.value for one in night.devices if not one.is_complete}
-            for night in measure_nights(self, find_nights(self.views, serials), serials)
-        ]
-
-
-class Event:
-    def __init__(self):
-        self.venue, self.logs, self.clock_ms = Venue(), [], NOON_MS
-        self.office = self.open(self.venue.device("office", Role.MANAGER), Lane.CONTROL, [])
-        self.office.append(Kind.DEVICE, self.venue.device("ledger", Role.SETTLEMENT).certificate.der)
-
-    def open(self, device, lane, known):
-        self.logs.append(LogWriter(device, lane, number=len(self.logs), known=known, time_ms=self.tick()))
-        return self.logs[-1]
-
-    def tick(self):
-        self.clock_ms += 60_000
-        return self.clock_ms
-
-    def replica(self, *, without=(), settled=None):
-        return Replica(self.venue, [log for log in self.logs if log not in without], settled)
-
-    def write_off(self, bar, night=EVERY_NIGHT):
-        self.office.time_ms = self.tick()
-        self.office.append(Kind.WRITE_OFF, WriteOffBody(bar.serial, night, "").encode())
-
-    def archive(self, night):
-        self.office.append(Kind.NIGHT_END, find_nights(self.replica().views)[night - 1].end_body().encode())
-
-
-class Bar:
-    def __init__(self, event, name):
-        self.event, self.device = event, event.venue.device(name, Role.READER)
-        self.serial, self.logs, self.money, self.is_offline = self.device.certificate.serial, [], None, False
-        self.sold_in = set()
-        event.office.append(Kind.DEVICE, self.device.certificate.der)
-
-    def _open(self, lane):
-        self.logs.append(self.event.open(self.device, lane, self.logs))
-        return self.logs[-1]
-
-    def sell(self, kind=Kind.SALE):
-        self.money = self.money or self._open(Lane.MONEY)
-        self.money.append(kind, b"")
-        self.sold_in.add(self.money)
-        return self.money
-
-    def views(self):
-        logs = [self.event.office, *self.logs] if self.is_offline else self.event.logs
-        return Replica(self.event.venue, logs).views
-
-    def stop(self, *, is_final=False):
-        earlier = [head(log) for log in self.logs if log is not self.money]
-        drafts = closing_drafts(self.views(), self.serial, (), is_final=is_final)
-        control = self._open(Lane.CONTROL)
-        for draft in drafts(earlier, self.money and head(self.money)):
-            control.append(draft.kind, draft.body)
-        self.money = None
-        return control
-
-    def stop_as_released(self):
-        self._open(Lane.CONTROL).append(Kind.END, EndBody(self.money and head(self.money), ()).encode())
-        self.money = None
-
-    def close(self):
-        if not is_closed(self.views(), self.serial):
-            self.stop(is_final=is_close_final(self.views(), self.serial))
-
-    def crash(self):
-        self.money = None
+from mesh.views.night.nights import find_nights
+from tests.night_event import Bar, Event
 
 
 @pytest.fixture
@@ -134,206 +30,284 @@ def bars(event):
     return bars
 
 
-@pytest.mark.parametrize("close", [Bar.close, Bar.stop, Bar.stop_as_released])
-def test_night_is_complete_once_every_close_and_sale_is_stored_and_settled(event, bars, close):
+def do(*steps):
+    for step in steps:
+        step()
+
+
+def test_night_is_complete_once_every_close_and_sale_is_stored_and_settled(event, bars):
     a, b = bars
     before_crash = b.money
     b.crash()
     last = b.sell()
-    close(a)
-    assert event.replica().nights(b) == [{"B": "active"}]
-    assert event.replica().nights() == [{"B": "silent"}]
-    close(b)
-    assert event.replica().nights() == [{}]
+    a.close()
+    assert event.nights(b) == [{"B": "active"}]
+    assert event.nights() == [{"B": "silent"}]
+    b.close()
+    assert event.nights() == [{}]
     for log in (before_crash, last):
         assert event.replica(without=[log]).nights() == [{"B": "closed"}]
     assert event.replica(settled={before_crash.log_id: 1, last.log_id: 1}).nights() == [{"A": "closed"}]
 
 
-@pytest.mark.parametrize("close", [Bar.close, Bar.stop, Bar.stop_as_released])
-def test_sale_after_the_last_close_begins_the_next_night(event, bars, close):
+def test_stop_is_never_a_close(event, bars):
     a, b = bars
-    for bar in bars:
-        close(bar)
-    a.sell()
-    assert event.replica().nights(a) == [{}, {"A": "active", "B": "silent"}]
-    close(a)
-    assert event.replica().nights() == [{}, {"B": "silent"}], "yesterday's close says nothing about tonight"
-    b.sell()
-    close(b)
-    assert event.replica().nights() == [{}, {}]
+    do(a.stop, b.stop)
+    assert event.nights() == [{"A": "silent", "B": "silent"}]
+    do(a.sell, a.close)
+    assert event.nights() == [{"B": "silent"}]
 
 
-def test_typed_close_holds_while_other_bars_are_open(event, bars):
+def test_last_beer_reopens_the_night_at_that_bar_only(event, bars):
     a, b = bars
-    a.close()
-    a.sell()
-    nights = find_nights(event.replica().views, {a.serial, b.serial})
-    assert current_night(nights, {a.serial, b.serial}).number == 1
-    assert nights[0].part_of(a.serial).has_later_sales
-    a.close()
-    b.close()
-    assert event.replica().nights() == [{}, {"B": "silent"}]
-    for step in (a.sell, b.sell, b.close, a.close):
-        step()
-    assert event.replica().nights() == [{}, {}], "closing twice must not put a bar one night ahead"
-
-
-def test_restarted_bar_rejoins_the_night(event, bars):
-    a, b = bars
+    do(a.close, b.close)
+    beer = a.sell()
+    assert event.nights(a) == [{"A": "active"}]
+    assert not a.night.is_closed
     a.stop()
-    reopened = a.sell()
-    assert event.replica().nights(a, b) == [{"A": "active", "B": "active"}]
-    b.close()
-    assert event.replica().nights() == [{"A": "silent"}]
-    assert event.replica(without=[reopened]).nights() == [{"A": "silent"}], "B's close names the log"
+    assert event.replica(without=[beer]).nights() == [{"A": "silent"}], "the shutdown names the log"
     a.close()
-    assert event.replica().nights() == [{}]
+    assert event.nights() == [{}]
 
 
-def test_restart_that_nobody_saw_leaves_the_verdict_standing(event, bars):
+def test_closing_twice_closes_no_night_in_advance(event, bars):
     a, b = bars
-    a.stop()
-    b.is_offline = True
-    a.sell()
-    b.close()
-    assert event.replica().nights() == [{}, {"A": "silent", "B": "silent"}]
+    do(a.close, a.close, b.close, b.sell, b.close, b.close, a.open, a.sell, a.close)
+    assert event.nights() == [{}, {"B": "not_opened"}]
 
 
-def test_idle_start_between_nights_does_not_close_the_next(event, bars):
+def test_closed_bar_follows_another_into_the_next_night_and_an_open_one_stays(event, bars):
     a, b = bars
-    for step in (a.close, b.close, b.stop, b.close, a.sell, a.close):
-        step()
-    assert event.replica().nights() == [{}, {"B": "silent"}]
-    b.stop()
-    assert event.replica().nights() == [{}, {}], "this shutdown has seen the night begin"
+    forgetful = Bar(event, "C")
+    first = forgetful.sell()
+    do(a.close, b.close, a.open)
+    sales = b.sell(), forgetful.sell()
+    assert [event.night_of(log) for log in sales] == [2, 1]
+    assert forgetful.money is first
+    forgetful.close()
+    assert (forgetful.night.number, forgetful.night.is_closed) == (2, False)
+    assert event.nights() == [{}, {"A": "silent", "B": "silent", "C": "not_opened"}]
 
 
-def test_count_after_the_close_begins_no_night_and_closes_none(event, bars):
+def test_open_night_cannot_be_opened_again(event, bars):
+    a, _ = bars
+    a.open()
+    assert a.night.number == len(event.nights()) == 1
+
+
+def test_drawer_event_after_the_close_neither_reopens_nor_begins_a_night(event, bars):
     a, b = bars
-    for bar in bars:
-        bar.stop()
+    do(a.close, b.close)
     b.sell(Kind.TILL)
-    assert event.replica().nights() == [{}]
-    b.stop()
-    a.sell()
-    a.close()
-    assert event.replica().nights() == [{}, {"B": "silent"}]
-
-
-def test_rehearsal_without_sales_is_no_night(event):
-    a, b, _spare = (Bar(event, name) for name in ("A", "B", "spare"))
-    for step in (a.stop, b.stop, a.sell, a.close):
-        step()
-    assert event.replica().nights() == [{"B": "silent", "spare": "silent"}]
-
-
-def test_archived_night_is_completed_by_the_returning_bar(event, bars):
-    a, b = bars
-    a.stop()
+    assert event.nights() == [{}] and b.night.is_closed
     event.archive(1)
-    a.sell()
-    newcomer = Bar(event, "C")
-    newcomer.sell()
-    assert [is_close_overdue(bar.views(), bar.serial) for bar in (a, b, newcomer)] == [False, True, False]
-    b.stop(is_final=True)
-    assert not is_close_overdue(b.views(), b.serial)
-    assert event.replica().nights(a) == [{}, {"A": "active", "B": "silent", "C": "silent"}]
+    count = a.sell(Kind.TILL)
+    assert event.nights() == [{}] and event.night_of(count) == 1
 
 
-def test_idle_bar_learns_of_a_nights_end_before_its_sales(event, bars):
+def test_archive_moves_every_bar_on_and_the_returning_one_completes_the_night(event, bars):
     a, b = bars
-    for step in (a.close, b.close, a.sell, a.close):
-        step()
-    event.archive(2)
-    b.is_offline = True
-    assert has_unknown_night_ended(b.views()) and not is_close_overdue(b.views(), b.serial)
-    b.is_offline = False
-    assert not has_unknown_night_ended(b.views()) and is_close_overdue(b.views(), b.serial)
+    a.close()
+    event.archive(1)
+    newcomer = Bar(event, "C")
+    do(a.sell, newcomer.sell)
+    assert event.nights()[0] == {"B": "silent"}
+    b.hear()
+    assert b.night.number == 2
+    assert event.nights(a) == [{}, {"A": "active", "B": "not_opened", "C": "silent"}]
+
+
+def test_later_close_covers_the_nights_that_a_bar_skipped_once_its_sales_are_in(event, bars):
+    a, b = bars
+    spare = Bar(event, "spare")
+    do(a.close, b.close, a.open)
+    sale = spare.sell()
+    assert event.night_of(sale) == 2
+    assert event.nights()[0] == {"spare": "silent"}, "the other bar may have opened the night in error"
+    spare.close()
+    assert event.nights()[0] == {}
+    assert event.replica(without=[sale]).nights()[0] == {"spare": "closed"}
 
 
 def test_write_off_ends_the_wait_but_not_for_settlement_or_a_running_bar(event, bars):
     a, b = bars
     a.close()
     event.write_off(b)
-    assert event.replica().nights() == [{}]
-    assert event.replica().nights(b) == [{"B": "active"}]
+    assert event.nights() == [{}]
+    assert event.nights(b) == [{"B": "active"}]
     assert event.replica(settled={a.logs[0].log_id: 1}).nights() == [{"B": "written_off"}]
-    a.sell()
-    a.close()
-    assert event.replica().nights() == [{}, {}]
+    do(a.open, a.sell, a.close)
+    assert event.nights() == [{}, {}]
 
 
-def test_write_off_for_one_night_leaves_the_next_to_the_bar(event, bars):
-    spare = Bar(event, "spare")
-    for bar in bars:
-        bar.close()
-    event.write_off(spare, 1)
-    assert event.replica().nights() == [{}]
-    spare.sell()
-    assert event.replica().nights()[1] == {"A": "silent", "B": "silent", "spare": "silent"}
-    spare.close()
-    assert event.replica().nights() == [{}, {"A": "silent", "B": "silent"}]
-
-
-def test_log_of_a_lost_disk_needs_a_write_off(event, bars):
+@pytest.mark.parametrize("night", [1, None])
+def test_write_off_gives_up_only_what_the_bar_had_then(event, bars, night):
     a, b = bars
-    b.logs, b.money = [], None
-    for step in (b.sell, a.close, b.close):
-        step()
-    assert event.replica().nights() == [{"B": "closed"}]
+    a.close()
+    event.write_off(b, night)
+    b.sell()
+    assert event.nights() == [{"B": "silent"}]
+    event.write_off(b, night)
+    assert event.nights() == [{}]
+
+
+@pytest.mark.parametrize("night", [1, None])
+def test_written_off_bar_that_closes_is_awaited_in_the_next_night(event, bars, night):
+    a, b = bars
+    a.close()
+    event.write_off(b, night)
+    do(b.close, a.open, a.sell, a.close)
+    assert event.nights() == [{}, {"B": "not_opened"}]
+
+
+def test_written_off_bar_follows_into_the_next_night(event, bars):
+    a, b = bars
+    a.close()
     event.write_off(b, 1)
-    for step in (a.sell, b.sell, a.close, b.close):
-        step()
-    assert event.replica().nights() == [{}, {}]
+    a.open()
+    assert event.night_of(b.sell()) == 2
+    assert event.nights() == [{}, {"A": "silent", "B": "silent"}]
 
 
-def test_revoked_bar_is_awaited_up_to_its_cutoff(event, bars):
+def test_restored_bar_closes_the_logs_that_its_peers_return(event, bars):
+    a, b = bars
+    b.logs, b.money, b.is_offline = [], None, True
+    do(b.sell, a.close, b.close)
+    assert event.nights() == [{"B": "silent"}]
+    b.is_offline = False
+    b.close()
+    assert event.nights() == [{}]
+
+
+def test_restored_bar_returns_to_the_night_that_it_was_in(event, bars):
+    a, b = bars
+    do(a.close, b.close)
+    backup = list(b.logs)
+    do(b.open, b.sell, b.crash)
+    b.logs, b.is_offline = backup, True
+    do(b.sell, b.crash)
+    assert b.night.number == 1
+    b.is_offline = False
+    do(b.close, a.close)
+    assert event.nights() == [{}, {}]
+
+
+def test_entries_lost_with_a_disk_need_one_write_off(event, bars):
+    a, b = bars
+    lost = [b.money]
+    do(a.close, b.close)
+    assert event.replica(without=lost).nights() == [{"B": "closed"}]
+    event.write_off(b, 1, without=lost)
+    do(a.open, b.sell, a.close, b.close)
+    assert event.replica(without=lost).nights() == [{}, {}]
+
+
+def test_taps_that_only_wristbands_show_hold_up_the_night_until_a_write_off(event, bars):
+    a, b = bars
+
+    def is_complete():
+        replica = event.replica()
+        return measure_nights(replica, find_nights(replica.views), doubted={b.serial})[0].is_complete
+
+    do(a.close, b.close)
+    assert not is_complete()
+    event.write_off(b, 1)
+    assert is_complete()
+
+
+def test_retired_bar_is_awaited_until_it_is_written_off(event, bars):
+    a, b = bars
+    a.close()
+    event.sign_off(b, SignOffType.RETIRED)
+    assert event.nights() == [{"B": "retired"}]
+    event.write_off(b)
+    assert event.nights() == [{}]
+
+
+def test_entries_after_the_end_of_the_event_are_corrections(event, bars):
+    a, b = bars
+    do(a.close, b.close, a.open)
+    payout = a.sell(Kind.TAP)
+    assert event.nights() == [{}, {"A": "silent", "B": "not_opened"}]
+    event.mark(NightEvent.EVENT_ENDED, 1)
+    assert event.nights() == [{}, {}] and a.night.is_event_over
+    corrections = find_nights(event.replica().views)[-1]
+    assert corrections.is_corrections and list(corrections.spans) == [payout.log_id]
+    assert event.replica(settled={}).nights()[-1] == {"A": "closed"}
+    assert event.night_of(b.sell()) == corrections.number
+    event.mark(NightEvent.EVENT_RESUMED, 1)
+    assert event.nights() == [{}, {"A": "silent", "B": "silent"}]
+
+
+def test_revoked_bar_is_awaited_up_to_its_cutoff_and_all_its_stored_entries_must_settle(event, bars):
     a, b = bars
     a.close()
     statement = parse_revocation(event.venue.revocation(b.device, (b.money, 1)), event.venue.root)
     cut_log = b.money
-    b.stop()
-    b.sell()
-    for without, expected in (([cut_log], {"B": "revoked"}), ([], {})):
-        replica = event.replica(without=without)
+    do(b.close, b.open)
+    stolen = b.sell()
+    unsettled = {log.log_id: log.head_seq for log in event.logs if log is not stolen}
+    for options, expected in (
+        ({"without": [cut_log]}, {"B": "revoked"}),
+        ({"settled": unsettled}, {"B": "revoked"}),
+        ({}, {}),
+    ):
+        replica = event.replica(**options)
         replica.views.cards.revoke(statement)
-        assert replica.nights() == [expected], "the thief's close and sale have no effect"
+        assert replica.nights() == [expected], "the thief closes and begins no night"
 
 
-def test_only_entitled_roles_write_off_and_end_nights(event, bars):
+@pytest.mark.parametrize(("flags", "is_awaited"), [(LogFlag.ACKNOWLEDGES_DECISIONS, True), (LogFlag(0), False)])
+def test_night_waits_for_a_managers_decision_if_a_gateway_acknowledges_those(event, bars, flags, is_awaited):
+    do(*(bar.close for bar in bars))
+    event.open(event.venue.device("gate", Role.GATEWAY), Lane.CONTROL, [], flags=LogFlag.ACKNOWLEDGEMENTS | flags)
+    settled = {log.log_id: log.head_seq for log in event.logs}
+    event.office.append(Kind.TOP_UP_CREDIT, b"")
+    assert event.replica(settled=settled).progress()[0].is_complete is not is_awaited
+    assert event.replica().progress()[0].is_complete
+
+
+def test_only_entitled_roles_decide(event, bars):
     a, b = bars
-    control = a.stop()
-    control.append(Kind.WRITE_OFF, WriteOffBody(b.serial, EVERY_NIGHT, "").encode())
+    a.close()
+    control = a.logs[-1]
+    control.append(Kind.SIGN_OFF, SignOff(SignOffType.LOST, b.serial, 1, {b.money.log_id: 1}).encode())
     control.append(Kind.NIGHT_END, encode([1, []]))
-    assert event.replica().nights() == [{"B": "silent"}]
+    control.append(Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_ENDED, 1).encode())
+    event.mark(NightEvent.OPENED, 2)
+    assert event.nights() == [{"B": "silent"}] and event.replica().views.closes.last_night() is None
 
 
 @pytest.mark.parametrize("seed", range(25))
 def test_verdict_with_any_logs_missing_covers_every_sale_before_its_closes(event, seed):
-    rng, bars = random.Random(seed), [Bar(event, name) for name in "ABC"]
+    rng, bars, before_close = random.Random(seed), [Bar(event, name) for name in "ABC"], {}
+
+    def close(bar):
+        bar.hear()
+        before_close.setdefault((bar.serial, bar.night.number), set(bar.sold_in))
+        bar.close()
+
     for _ in range(14):
         bar = rng.choice(bars)
         bar.is_offline = rng.random() < 0.3
-        rng.choice([bar.sell, bar.sell, bar.stop, bar.close, bar.crash])()
+        rng.choice([Bar.sell, Bar.sell, Bar.stop, close, Bar.open, Bar.crash])(bar)
     for bar in bars:
-        bar.stop()
+        close(bar)
     for _ in range(8):
         replica = event.replica(without=rng.sample(event.logs[1:], rng.randint(0, 2)))
-        for night in measure_nights(replica, find_nights(replica.views)):
-            for bar in bars if night.is_complete else ():
-                closed_in = [log.log_id for log in bar.logs].index(night.night.part_of(bar.serial).close.log_id)
-                assert all(log.log_id in replica.held for log in bar.logs[:closed_in] if log in bar.sold_in)
+        for progress in replica.progress():
+            if not progress.is_complete:
+                break
+            for part in progress.night.devices:
+                assert all(log.log_id in replica.held for log in before_close[part.device.serial, part.close.night])
 
 
-def test_closes_beyond_the_limit_begin_no_night(event, bars, monkeypatch):
-    monkeypatch.setattr("mesh.views.monitoring.closes.CLOSES_PER_DEVICE_MAX", 3)
-    control = bars[0].stop(is_final=True)
-    for number in range(10):
-        control.append(
-            Kind.CLOSE, CloseBody(True, (KnownHead(bytes([number]) * 16, 1, bytes(32)),), True, b"").encode()
-        )
-    assert len(event.replica().nights()) == 3
+def test_stolen_key_cannot_exceed_the_limit_of_nights(event, bars):
+    a, b = bars
+    a.close()
+    b.open_log(Lane.CONTROL).append(Kind.NIGHT_MARK, NightMark(NightEvent.OPENED, NIGHTS_MAX).encode())
+    do(a.close, a.open, a.sell)
+    assert a.night.number == len(event.nights()) == NIGHTS_MAX
 
 
 def test_largest_close_fits_into_an_entry():
@@ -352,6 +326,12 @@ def test_largest_close_fits_into_an_entry():
         (decode_night_end, [1, [[bytes(8), b"x", True]]]),
         (decode_write_off, [b"\0\1", 0, ""]),
         (decode_write_off, [b"\1", 0, "two\nlines"]),
+        (decode_night_mark, [6, 1]),
+        (decode_night_mark, [1, 0]),
+        (decode_night_mark, [1, NIGHTS_MAX + 1]),
+        (decode_sign_off, [4, b"\1", 1, [], ""]),
+        (decode_sign_off, [1, b"\1", 1, [[bytes(16), 1], [bytes(16), 2]], ""]),
+        (decode_sign_off, [1, b"\1", 1, [[b"short", 1]], ""]),
     ],
 )
 def test_malformed_body_is_rejected(decode, fields):

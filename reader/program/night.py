@@ -1,0 +1,108 @@
+"""Keep a running reader in the right night: close and open at the staff's command, and follow the other bars."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Lane
+from mesh.device.closing import ReaderNight, Step, StepWriter, close_step, follow_step, open_step, reader_night
+from mesh.errors import LocalError
+from mesh.messages import _
+from mesh.shell.devices.device import Device
+from mesh.shell.storage.own_logs import LogWriter
+from mesh.views.device_views import DeviceViews
+from reader.display.panel_parts import Light, Panel
+from reader.orders.intent import OpenIntent
+from reader.program.closing import unfinished_taps
+from reader.register.reply import RegisterReply
+
+POLL_S: Final = 0.2
+FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
+"""Each night costs a money log. Beyond this share of its quota, a reader moves on only at its staff's command."""
+
+
+async def resume_night(device: Device) -> None:
+    """Make a starting reader's new logs state the night that it was in."""
+    number = reader_night(device.views, device.certificate).number
+    await device.with_pen(lambda writer: writer.enter_night(number))
+
+
+class NightKeeper:
+    """`night` is the reader's night, and `on_change` is called after each change of it."""
+
+    def __init__(
+        self, device: Device, open_intents: Callable[[], Sequence[OpenIntent]], is_drawer_open: Callable[[], bool]
+    ) -> None:
+        self._device, self._open_intents, self._is_drawer_open = device, open_intents, is_drawer_open
+        self._lock = trio.Lock()
+        self.night = reader_night(device.views, device.certificate)
+        self.on_change: Callable[[], None] = lambda: None
+
+    async def close(self) -> RegisterReply:
+        """Carry out the command `close`, or raise `LocalError`."""
+        if self._is_drawer_open():
+            raise LocalError(_("count the drawer first, then close the night. Nothing was changed"))
+        async with self._lock:
+            await self._follow()
+            closed = self.night.number
+            await self._take(close_step)
+            await self._follow()
+        return _closed_reply(closed, self.night)
+
+    async def open(self) -> bool:
+        """Open the next night if this one is closed. Return True if the reader has changed nights."""
+        async with self._lock:
+            before = self.night.number
+            await self._follow()
+            await self._take(open_step)
+        return self.night.number != before
+
+    async def follow(self, show: Callable[[RegisterReply], None]) -> None:
+        """Move on whenever the entries of other devices call for it. Run this as a background task."""
+        views, seen = self._device.views, None
+        while True:
+            if seen != (seen := (views.closes.version, views.trust.version)):
+                await self._device.precedence.yield_to_tap()
+                async with self._lock:
+                    step = await self._follow()
+                if step is not None and step.close is not None:
+                    show(_closed_reply(step.close, self.night))
+            await trio.sleep(POLL_S)
+
+    async def _follow(self) -> Step | None:
+        has_room = self._device.usage(Lane.MONEY).share < FOLLOW_QUOTA_SHARE_MAX
+        return await self._take(follow_step if has_room else lambda views, device: None)
+
+    async def _take(self, decide: Callable[[DeviceViews, DeviceCertificate], Step | None]) -> Step | None:
+        """Sign the step, if there is one. History that peers have returned can change the night without one."""
+        device = self._device
+        if (step := decide(device.views, device.certificate)) is not None:
+            await self._sign(step)
+        before, self.night = self.night, reader_night(device.views, device.certificate)
+        if self.night.number != before.number:
+            await resume_night(device)
+        if self.night != before:
+            self.on_change()
+        return step
+
+    async def _sign(self, step: Step) -> None:
+        device = self._device
+        entries = StepWriter(device.views, device.certificate, step, unfinished_taps(self._open_intents()))
+
+        def write(writer: LogWriter) -> None:
+            writer.append_all(entries.drafts(writer.earlier_heads(), writer.head(Lane.MONEY)))
+            writer.finish(Lane.MONEY)
+            if step.enter is not None:
+                writer.enter_night(step.enter.night)
+            writer.prepare(Lane.MONEY)
+
+        await device.with_pen(write)
+
+
+def _closed_reply(closed: int, night: ReaderNight) -> RegisterReply:
+    text = f"Night {closed} is closed here."
+    return RegisterReply("closed", text, Panel(Light.PLAIN, _("NIGHT CLOSED"), staff=text))
