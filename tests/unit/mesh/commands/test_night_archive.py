@@ -13,7 +13,9 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.archive import archive as archive_module
 from mesh.shell.archive.container import ARCHIVE_BYTES_MAX, create_signed_zip
 from mesh.shell.archive.logs import log_member
+from mesh.shell.archive.manifest import decode_manifest
 from mesh.shell.service.night import open_holdings
+from mesh.views.config.automerge_document import ConfigEdit, make_change
 from tests.closing_night import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.test_reckoning import AUDITOR
@@ -50,6 +52,15 @@ def sign(event, files, signer=None):
 
 def refusal(event, path, code=3):
     return tapmesh("night", "verify", path, "--root", event.root, code=code)
+
+
+def test_archive_carries_the_courier_zones(event):
+    first = decode_entry(event.office.entries[1]).body
+    edit = ConfigEdit(courier_zones=(("main", 45),))
+    event.office.append(Kind.VENUE_CHANGE, make_change([first], event.office.log_id, edit))
+    tapmesh("night", "close", event.upload(), "--incomplete")
+    manifest = json.loads(members("night-1-incomplete.zip")["manifest.json"])
+    assert decode_manifest(manifest).config.courier_zones == (("main", 45),)
 
 
 def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(event):

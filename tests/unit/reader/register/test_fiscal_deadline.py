@@ -11,6 +11,7 @@ import pytest
 
 from mesh.core.fiscal_mark import FiscalState, sign_mark
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.health import Fault
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.status import StatusReporter
 from mesh.shell.service.status_text import LINE_CHARS, format_status
@@ -95,8 +96,10 @@ async def test_warnings_escalate_with_age(tmp_path, hours, status, *, at_sale: b
         assert (await last_line(device)).startswith(status)
         assert (fiscal.warning_at_sale() is not None, fiscal.obstacle() is not None) == (at_sale, closed)
         assert bool(fiscal.courier_by()) is (18 <= hours < 24), "what the page says on top, also during a sale"
+        deadline = Fault("fiscal_deadline", bar.day_ms + round((24 - hours) * HOUR))
+        assert list(fiscal.faults()) == ([Fault("fiscal_expired")] if closed else [deadline] if hours >= 18 else [])
         await bar.acknowledge(device, bar.receipt)
-        assert (fiscal.warning_at_sale(), fiscal.obstacle()) == (None, None)
+        assert (fiscal.warning_at_sale(), fiscal.obstacle(), list(fiscal.faults())) == (None, None, [])
 
 
 async def test_stopped_submission_warns_but_does_not_block_sales(tmp_path):
@@ -106,6 +109,7 @@ async def test_stopped_submission_warns_but_does_not_block_sales(tmp_path):
         warning = fiscal.warning_at_sale()
         assert warning is not None and warning.text.startswith("Tell the office now") and fiscal.obstacle() is None
         assert "NOTHING MORE IS SENT" in await last_line(device)
+        assert list(fiscal.faults()) == [Fault("fiscal_stopped")]
 
 
 async def test_staff_can_reopen_a_register_closed_by_a_wrong_clock(tmp_path):
