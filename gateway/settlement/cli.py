@@ -5,15 +5,13 @@ from __future__ import annotations
 import json
 import signal
 from collections.abc import Iterable, Sequence
-from datetime import datetime
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import click
 import trio
 
-from gateway.settlement import takings_report
 from gateway.settlement.app import ServiceEvents, run_settlement
 from gateway.settlement.audit import REBUILD_NEEDED, audit
 from gateway.settlement.file_store import MIGRATED_FILE
@@ -24,7 +22,7 @@ from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListen
 from gateway.settlement.show import format_ledger
 from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.store import LedgerStore
-from mesh.commands.inspection import format_time
+from gateway.settlement.takings_command import show_takings
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
@@ -163,43 +161,7 @@ def show(directory: Path, as_json: bool) -> None:
             echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
 
 
-@settlement.command("takings")
-@_DIRECTORY
-@click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each device and hour to this file.")
-@click.option("--wristbands", "to_wristbands", type=_NEW_FILE, help="Write each wristband's balance to this file.")
-@click.option("--products", "to_products", type=_NEW_FILE, help="Write sales by product to this file.")
-@decimal_comma_option
-def show_takings(
-    directory: Path, to_csv: Path | None, to_wristbands: Path | None, to_products: Path | None, decimal_comma: bool
-) -> None:
-    """Show takings by device, hour and product. Works while the service runs.
-
-    Each bar is owed its wristband and voucher sales, less its refunds. Hours follow the devices' clocks, in this
-    machine's time zone.
-    """
-    with exit_on_error():
-        check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
-        with _locate(directory).read() as ledger:
-            config = ledger.document()
-            if config is None:
-                raise LocalError(
-                    "the currency is unknown because no venue configuration has arrived: connect a gateway"
-                )
-            freeze_loaded_objects()
-            finality = ledger.finality()
-            report, currency = ledger.takings(_start_of_hour), config.currency
-            echo_lines(takings_report.takings_lines(report, currency, _format_hour))
-            echo_lines(takings_report.payment_lines(report, currency))
-            echo_lines(takings_report.cashier_lines(report, currency, ledger.cashier_names()))
-            echo_lines(takings_report.product_lines(report.products, currency))
-            echo_lines(finality.lines())
-            if to_products is not None:
-                _write_csv(to_products, takings_report.product_rows(report.products, currency), finality, decimal_comma)
-            if to_csv is not None:
-                _write_csv(to_csv, takings_report.takings_rows(report, currency, _format_hour), finality, decimal_comma)
-            if to_wristbands is not None:
-                rows = takings_report.wristband_rows(ledger.wristband_balances(), currency)
-                _write_csv(to_wristbands, rows, finality, decimal_comma)
+settlement.add_command(show_takings)
 
 
 @settlement.command("stock")
@@ -231,20 +193,6 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
 
 def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality, decimal_comma: bool) -> None:
     write_new_file(path, encode_csv(finality.mark_rows(table), decimal_comma=decimal_comma))
-
-
-@cache
-def _start_of_hour(time_ms: int) -> int:
-    """Round down to the local hour. The UTC offset may not be a whole number of hours."""
-    try:
-        moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
-    except (ValueError, OverflowError, OSError):
-        return time_ms  # Devices can sign times that are out of range.
-    return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
-
-
-def _format_hour(start_ms: int) -> str:
-    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)
 
 
 @settlement.command()

@@ -1,4 +1,4 @@
-"""Reads each register's shifts (:mod:`mesh.views.sales`) from the ledger, one register at a time.
+"""Reads each register's shifts (:mod:`mesh.views.sales`), one register at a time, from the ledger or from other logs.
 
 The ledger decides which taps are posted, so that the wristband account of every bar matches its venue sales.
 """
@@ -17,15 +17,22 @@ from gateway.settlement.logs import LedgerLog, LedgerLogs
 from gateway.settlement.rebuild import has_current_postings
 from gateway.settlement.rows import LedgerRows
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Fields
+from mesh.core.chain import Fields, Genesis
 from mesh.core.codec import decode_all_validated
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.fields import KIND
-from mesh.entries.table import validation_error
+from mesh.entries.definition import InvalidEntry
+from mesh.entries.fields import BODY, KIND
+from mesh.entries.table import DEFINITIONS, validation_error
 from mesh.entries.till import ClosingTotals
 from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.registers import posted_entries
+from mesh.views.night.scope import Scope
+from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.register.day import BusinessDay, days_of_shifts
+from mesh.views.register.night_days import part_in_night
 from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
 from mesh.views.sales.log_order import money_logs
 
@@ -43,26 +50,58 @@ class RegisterShift(NamedTuple):
     """The open shift also has those of :meth:`Journal.unposted`, for all shifts."""
 
 
+def register_shifts(register: DeviceCertificate, entries: Iterable[Fields], scope: Scope) -> Iterator[RegisterShift]:
+    """Post a register's entries, and yield the shifts that have records within `scope`."""
+    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
+    for day, signed, all_records in days_of_shifts(post_shifts(entries, journal)):
+        part, records = part_in_night(day, all_records, scope.night)
+        unposted = (
+            [record for record in journal.unposted() if scope.night in {None, record.night}] if signed is None else []
+        )
+        if records or unposted:
+            yield RegisterShift(register, part, signed, [*records, *unposted])
+
+
+def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
+    """Yield the shifts that the ledger would have with the logs of a device or an archive."""
+    unposted = examine_wristbands(holdings, TapReader(holdings)).unposted
+
+    def entries(log_id: bytes) -> Iterator[Fields]:
+        genesis = holdings.geneses[log_id]
+        for fields in posted_entries(holdings.batches(log_id, 1, ENTRY_SEQ_MAX), genesis, unposted.get(log_id, {})):
+            if fields[KIND] == Kind.TAP or (fields[KIND] in _POSTED_KINDS and _is_valid(fields, genesis, holdings)):
+                yield fields
+
+    for device in holdings.views.devices.all():
+        if device.roles & SELLING:
+            log_ids = holdings.views.closes.money_logs(device.serial)
+            yield from register_shifts(device, chain.from_iterable(map(entries, log_ids)), scope)
+
+
+def _is_valid(fields: Fields, genesis: Genesis, holdings: Holdings) -> bool:
+    try:
+        DEFINITIONS[fields[KIND]].read_valid(fields[BODY], genesis, holdings.views.root)
+    except InvalidEntry:
+        return False
+    return True
+
+
 class SalesJournalReader:
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
         self._rows, self._logs, self._accounts = rows, logs, accounts
         self._is_current = has_current_postings(rows, logs)
         """If False, the stored postings and verdicts cannot be relied on, and everything is validated again."""
 
-    def shifts(self) -> Iterator[RegisterShift]:
+    def shifts(self, scope: Scope) -> Iterator[RegisterShift]:
         """Yield the shifts that have records, by register name and then oldest first."""
         unposted = self._unposted_taps()
         registers: defaultdict[tuple[str, int], list[LedgerLog]] = defaultdict(list)
         for log in self._logs.by_id.values():
             if log.lane is Lane.MONEY and log.certificate.roles & SELLING:
                 registers[log.certificate.name, log.certificate.serial].append(log)
-        for (name, serial), logs in sorted(registers.items()):
+        for _, logs in sorted(registers.items()):
             pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
-            journal = Journal(name, serial, deduplicate=True)
-            for day, signed, records in days_of_shifts(post_shifts(chain.from_iterable(pages), journal)):
-                corrections = journal.unposted() if signed is None else []
-                if records or corrections:
-                    yield RegisterShift(logs[0].certificate, day, signed, [*records, *corrections])
+            yield from register_shifts(logs[0].certificate, chain.from_iterable(pages), scope)
 
     def _unposted_taps(self) -> defaultdict[int, set[bytes]]:
         """Return the id prefixes of the aborted, repeated and unfounded taps, by log number."""

@@ -1,8 +1,9 @@
-"""Formats takings as text and CSV rows. No I/O."""
+"""Formats takings as text, CSV rows and JSON. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, fields
 from typing import Final
 
 from gateway.settlement.takings import ProductTotals, Takings, TakingsReport, sum_takings
@@ -10,6 +11,7 @@ from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import takings_columns
 from mesh.shell.service.status_text import truncate
+from mesh.views.register.labels import cashier_label, register_suffixes
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.views.wristbands.number import wristband_number
 
@@ -22,27 +24,30 @@ _LABEL_CHARS: Final = _NAME_CHARS + 6
 def takings_lines(report: TakingsReport, currency: Currency, format_hour: Callable[[int], str]) -> Iterator[str]:
     """Yield a line per device, the total, and a line per hour for the whole venue."""
     if not report.hours:
-        yield "nothing was sold or put on a wristband yet"
+        yield "No sales or top-ups."
         return
-    headings = _cells(("sold", "given back", "to be paid", "put on", "paid out"))
+    headings = _cells(("sold", "refunded", "owed", "top-ups", "payouts"))
     yield f"{f'amounts in {currency.code}':<{_NAME_CHARS}}{'sales':>6}{headings}"
+    labels = _device_labels(report)
     for device, takings in report.by_device():
-        yield _line(device.name, takings, currency)
+        yield _line(labels[device.serial], takings, currency)
     yield _line("all", sum_takings(report.hours.values()), currency)
+    yield ""
     for start_ms, takings in report.by_hour():
         yield _line(format_hour(start_ms), takings, currency)
 
 
 def payment_lines(report: TakingsReport, currency: Currency) -> Iterator[str]:
     """Yield each device's payments other than wristbands, then its deposits and tips. Empty tables are omitted."""
-    devices = list(report.by_device())
+    devices, labels = list(report.by_device()), _device_labels(report)
     methods = takings_columns({method for _, takings in devices for method in takings.by_method})
-    paid = [(device.name, [takings.by_method[method] for method in methods]) for device, takings in devices]
-    if any(takings.by_method for _, takings in devices):
-        yield from _table("sold for cash and cards", [method.name.lower() for method in methods], paid, currency)
-    extras = [(device.name, _extras(takings)[:3]) for device, takings in devices if any(_extras(takings)[:3])]
+    paid = [(labels[device.serial], [takings.by_method[method] for method in methods]) for device, takings in devices]
+    if has_payments := any(takings.by_method for _, takings in devices):
+        yield from _table("other payment methods", [method.name.lower() for method in methods], paid, currency)
+    extras = [(labels[device.serial], _extras(takings)[:3]) for device, takings in devices if any(_extras(takings)[:3])]
     if extras:
-        yield from _table("however it was paid", ("deposits out", "returned", "tips"), extras, currency)
+        yield from [""] if has_payments else []
+        yield from _table("deposits and tips", ("charged", "returned", "tips"), extras, currency)
 
 
 def cashier_lines(report: TakingsReport, currency: Currency, names: Mapping[int, str]) -> Iterator[str]:
@@ -51,27 +56,35 @@ def cashier_lines(report: TakingsReport, currency: Currency, names: Mapping[int,
     if any(number for _, number in cashiers):
         rows = [
             (
-                f"{names.get(number) or 'nobody signed in'}, {report.devices[serial].name}",
+                f"{cashier_label(names, number) or 'nobody signed in'}, {report.devices[serial].name}",
                 (total.top_ups_minor, total.paid_out_minor, total.credits_minor, total.refunds_minor, total.minor),
             )
             for (serial, number), total in sorted(cashiers.items())
         ]
-        headings = ("put on", "paid out", "credited", "refunded", "net receipts")
-        yield from _table("sold by, however it was paid", headings, rows, currency)
+        headings = ("top-ups", "payouts", "credited", "refunded", "net receipts")
+        yield from _table("cashier", headings, rows, currency)
 
 
 def product_lines(products: ProductTotals, currency: Currency) -> Iterator[str]:
     """Yield sales by product, largest first, then VAT by rate."""
     if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
         return
-    yield f"{'sold':<{_NAME_CHARS}}{'number':>6}{_cells(['amount'])}"
+    yield f"{'product':<{_NAME_CHARS}}{'number':>6}{_cells(['amount'])}"
     for name, total in sorted(products.by_name.items(), key=lambda item: (-item[1].gross_minor, item[0])):
         gross = _cells(amount_cells(total, currency)[:1])
         yield f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity or '':>6}{gross}"
+    yield ""
     yield f"{'VAT':<{_NAME_CHARS}}{'rate':>6}{_cells(('amount', 'net', 'VAT'))}"
     for rate, total in sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0]):
         label = "none" if rate is None else f"{rate / 100:g} %"
         yield f"{label:>{_LABEL_CHARS}}{_cells(amount_cells(total, currency))}".rstrip()
+
+
+def _device_labels(report: TakingsReport) -> dict[int, str]:
+    return {
+        serial: truncate(report.devices[serial].name, _NAME_CHARS - len(suffix)) + suffix
+        for serial, suffix in register_suffixes(report.devices.values()).items()
+    }
 
 
 def _table(
@@ -115,6 +128,36 @@ def wristband_rows(balances: Mapping[bytes, int], currency: Currency) -> Iterato
     yield ("wristband", "left")
     for wristband, left_minor in sorted(balances.items(), key=lambda item: (-item[1], item[0])):
         yield wristband_number(wristband), format_plain_amount(left_minor, currency)
+
+
+def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str, object]:
+    """Return the tables as JSON fields, with amounts in minor units."""
+
+    def describe(serial: int) -> dict[str, object]:
+        device = report.devices[serial]
+        return {"device": device.name, "serial": str(serial), "receipt_series": device.receipt_series}
+
+    products = report.products
+    return {
+        "total": _takings_fields(sum_takings(report.hours.values())),
+        "devices": [describe(device.serial) | _takings_fields(takings) for device, takings in report.by_device()],
+        "hours": [{"start_ms": start_ms} | _takings_fields(takings) for start_ms, takings in report.by_hour()],
+        "cashiers": [
+            describe(serial) | {"cashier": number, "name": names.get(number)} | asdict(total)
+            for (serial, number), total in sorted(report.by_cashier().items())
+        ],
+        "products": [{"product": name} | asdict(total) for name, total in sorted(products.by_name.items())],
+        "rates": [
+            {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
+            for rate, total in sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
+        ],
+    }
+
+
+def _takings_fields(takings: Takings) -> dict[str, object]:
+    by_method = {method.name.lower(): takings.by_method[method] for method in takings_columns(takings.by_method)}
+    amounts = {member.name: getattr(takings, member.name) for member in fields(takings)}
+    return amounts | {"owed_minor": takings.owed_minor, "by_method": by_method}
 
 
 def _amounts(takings: Takings) -> tuple[int, ...]:

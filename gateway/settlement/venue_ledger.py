@@ -40,6 +40,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.night.provisional import Finality, find_finality
+from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.register.sales import product_names
 from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import CapViolation
@@ -366,13 +367,13 @@ class VenueLedger:
         """Return the certificate of the device that writes the log with this number."""
         return next(stored.certificate for stored in self._logs.by_id.values() if stored.number == log)
 
-    def shifts(self) -> Iterator[RegisterShift]:
+    def shifts(self, scope: Scope = WHOLE_EVENT) -> Iterator[RegisterShift]:
         """Yield the totals and postings of every register's shifts, by register name and then oldest first."""
-        return SalesJournalReader(self._rows, self._logs, self._accounts).shifts()
+        return SalesJournalReader(self._rows, self._logs, self._accounts).shifts(scope)
 
-    def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0) -> TakingsReport:
+    def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0, scope: Scope = WHOLE_EVENT) -> TakingsReport:
         """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
-        return compute_takings(self.shifts(), hour_of, product_names(self._logs.catalogue.known()))
+        return compute_takings(self.shifts(scope), hour_of, product_names(self._logs.catalogue.known()))
 
     def cash_by_till(self) -> list[results.TillCash]:
         return [totals for totals, _ in register_drawers(self.takings())]

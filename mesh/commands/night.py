@@ -11,12 +11,16 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import print_json, resolve_device_directory
+from mesh.commands.inspection import print_json
 from mesh.commands.night_text import night_lines
 from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
 from mesh.commands.settings import with_settings
 from mesh.shell.service.night import read_night
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.views.night.assemble import night_report
+from mesh.views.night.report import NightReport
+from mesh.views.night.scope import NightChoice
 
 EXIT_INCOMPLETE: Final = 6
 WAIT_POLL_S: Final = 1.0
@@ -55,18 +59,15 @@ def night() -> None:
 
 
 @night.command()
-@click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
-@click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR.")
-@click.option("--night", "number", type=click.IntRange(1), help="Number of the night [default: the current one].")
+@source_options
 @click.option("--wait", type=click.IntRange(0), default=0, help="Seconds to wait for the night to become complete.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.pass_context
-def show(
-    context: click.Context, place: Path | None, directory: Path | None, number: int | None, wait: int, as_json: bool
-) -> None:
+def show(context: click.Context, request: ReportRequest, wait: int, as_json: bool) -> None:
     """Show which bars have closed, what is missing, and what to do.
 
-    Read-only. It works on any device, running or stopped, from the entries that the device holds.
+    Read-only. SOURCE is the directory of any device, running or stopped, or the archive of a night. Without --night,
+    this shows the state of the current or archived night, and the money of the whole event.
 
     Exit code: 0 if the night is complete, 6 if it is not, 2 to 4 on error.
 
@@ -74,14 +75,28 @@ def show(
     Examples:
       tapmesh night show /var/lib/tapmesh/gateway
       tapmesh night show --dir ./settlement --night 1 --json
+      tapmesh night show night-2.zip --root venue.pem
     """
     freeze_loaded_objects()
     with exit_on_error():
-        path, deadline = resolve_device_directory(place, directory), time.monotonic() + wait
-        while not (report := read_night(path, number)).is_complete and time.monotonic() < deadline:
-            time.sleep(WAIT_POLL_S)
+        report = _read_archive(request) if request.path.is_file() else _wait_for(request.path, request.night, wait)
     if as_json:
         print_json(asdict(report))
     else:
         echo_lines(night_lines(report))
     context.exit(0 if report.is_complete else EXIT_INCOMPLETE)
+
+
+def _wait_for(directory: Path, night: NightChoice | None, wait_s: int) -> NightReport:
+    deadline = time.monotonic() + wait_s
+    while not (report := read_night(directory, night)).is_complete and time.monotonic() < deadline:
+        time.sleep(WAIT_POLL_S)
+    return report
+
+
+def _read_archive(request: ReportRequest) -> NightReport:
+    with open_verified_archive(request) as archive:
+        if request.night is None:
+            return archive.checked.report
+        live = archive.manifest.live_status(archive.checked.signer)
+        return night_report(archive.holdings, archive.manifest.unix_ms, live, request.night, night_only=True)

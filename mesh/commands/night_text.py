@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.views.night.report import DeviceState, Drawer, Gateway, NightReport, Presence, SellingDevice, Severity
+from mesh.views.night.report import (
+    DeviceState,
+    Drawer,
+    Gateway,
+    NightFigures,
+    NightReport,
+    Presence,
+    ScopeKind,
+    SellingDevice,
+    Severity,
+)
 from mesh.views.night.wording import Wording
 
 _ROUTINE_LINES_MAX: Final = 20
@@ -24,8 +34,8 @@ def night_lines(report: NightReport) -> Iterator[str]:
     states = Counter(bar.state.replace("_", " ") for bar in report.devices)
     sections = {
         "Problems, worst first": _problem_lines(report),
-        "Where the event's money is": _amount_lines(report.money_places(), wording),
-        "Where it came from": _source_lines(report, wording),
+        **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
+        "Nights": _nights_table(report.nights, wording),
         f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged(
             [(_bar_line(bar, wording), bar.is_complete) for bar in report.devices], "that are in"
         ),
@@ -33,7 +43,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
         "Drawers": _abridged(
             [(_drawer_line(one, wording), one.difference_minor == 0) for one in report.drawers], "without a difference"
         ),
-        "Losses and suspense": (
+        "Losses and suspense, whole event": (
             f"{loss.account.replace('_', ' ')} {wording.money(loss.amount_minor)}: {loss.text}"
             for loss in report.losses
         ),
@@ -63,16 +73,57 @@ def _problem_lines(report: NightReport) -> Iterator[str]:
         yield f"   {problem.remedy}"
 
 
+def _event_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+    sources = {label: amount for label, amount in report.money_sources().items() if amount}
+    source_lines = [*_summed_lines(sources, wording), *_unsettled_top_ups(report, wording)]
+    if at_risk_minor := report.totals.at_risk_minor:
+        source_lines.append(f"Open cases put another {wording.money(at_risk_minor)} at risk.")
+    return {
+        "Where the event's money is": _summed_lines(report.money_places(), wording),
+        "Where it came from": source_lines,
+    }
+
+
+def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+    title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
+    money, totals = report.money, report.totals
+    top_ups = _amount_lines({"top-ups less payouts": money.top_ups_minor}, wording)
+    unpaid = {"lost": totals.lost_minor, "in suspense": totals.suspense_minor, "at risk": totals.at_risk_minor}
+    event = {"balances on wristbands": money.on_wristbands_minor} | {
+        key: minor for key, minor in unpaid.items() if minor
+    }
+    return {
+        f"Sales less refunds {title}": _summed_lines(report.sales_places(), wording),
+        f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],
+        "Whole event so far (not divided by night)": _amount_lines(event, wording),
+    }
+
+
 def _amount_lines(amounts: Mapping[str, int], wording: Wording) -> Iterator[str]:
     return (f"{label:<29} {wording.money(amount):>18}" for label, amount in amounts.items())
 
 
-def _source_lines(report: NightReport, wording: Wording) -> Iterator[str]:
-    yield from _amount_lines({label: amount for label, amount in report.money_sources().items() if amount}, wording)
+def _summed_lines(amounts: Mapping[str, int], wording: Wording) -> Iterator[str]:
+    return _amount_lines({**amounts, "total": sum(amounts.values())} if len(amounts) > 1 else amounts, wording)
+
+
+def _unsettled_top_ups(report: NightReport, wording: Wording) -> Iterator[str]:
     if unsettled_minor := report.money.unsettled_top_ups_minor:
         yield f"Of the top-ups less payouts, {wording.money(unsettled_minor)} is not in the ledger yet."
-    if at_risk_minor := report.totals.at_risk_minor:
-        yield f"Open cases put another {wording.money(at_risk_minor)} at risk."
+
+
+def _nights_table(nights: Sequence[NightFigures], wording: Wording) -> Iterator[str]:
+    """Yield nothing while the event has a single night."""
+    if len(nights) < 2:
+        return
+    rows = [
+        ("corrections" if one.is_corrections else f"night {one.night}", one.sales_minor, one.top_ups_minor)
+        for one in nights
+    ]
+    rows.append(("whole event", sum(one.sales_minor for one in nights), sum(one.top_ups_minor for one in nights)))
+    yield f"{'sales less refunds':>48} {'top-ups less payouts':>22}"
+    for label, sales_minor, top_ups_minor in rows:
+        yield f"{label:<29} {wording.money(sales_minor):>18} {wording.money(top_ups_minor):>22}"
 
 
 def _bar_line(bar: SellingDevice, wording: Wording) -> str:

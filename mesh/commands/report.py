@@ -1,27 +1,37 @@
-"""`tapmesh report`: a cash register's takings and Z reports, computed on any device that stores its logs."""
+"""`tapmesh report`: a cash register's takings and Z reports, from a device, the ledger or an archive."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json, resolve_device_directory
+from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
 from mesh.core.csv_export import encode_csv
 from mesh.core.currency import Currency
+from mesh.core.kinds import Role
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.service.night import open_holdings
 from mesh.shell.service.status_text import truncate
-from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, ReportedDay, read_journals
-from mesh.shell.storage.stored_finality import read_finality
+from mesh.shell.storage.register_logs import read_journals
+from mesh.shell.storage.stored_finality import read_scope
 from mesh.shell.system.files import write_new_file
-from mesh.views.night.provisional import Finality
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.provisional import Finality, find_finality
+from mesh.views.night.scope import Scope, find_scope
 from mesh.views.register import z_report
+from mesh.views.register.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
+from mesh.views.register.labels import cashier_label, register_suffixes
 from mesh.views.register.sales import (
     COLUMNS,
     SalesGroup,
@@ -43,9 +53,8 @@ class NoSuchZReport(LocalError):
 
 
 @click.command()
-@click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
-@click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR.")
-@click.option("--of", "name", help="Name of another register whose logs this device stores.")
+@source_options
+@click.option("--of", "name", help="Name of a register [default: the device itself if it is one, or else all].")
 @click.option("--z", "number", type=click.IntRange(min=1), help="Show this Z report in full.")
 @click.option(
     "--csv", "to_csv", type=FILE, help="Export to a new CSV file, by day, hour, product, VAT rate and payment method."
@@ -53,44 +62,64 @@ class NoSuchZReport(LocalError):
 @decimal_comma_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per day.")
 def report(
-    place: Path | None,
-    directory: Path | None,
+    request: ReportRequest,
     name: str | None,
     number: int | None,
     to_csv: Path | None,
     decimal_comma: bool,
     as_json: bool,
 ) -> None:
-    """Show a register's takings per day, and the latest day by product, VAT rate and hour.
+    """Show a register's takings per day, and the latest day or one night by product, VAT rate and hour.
+
+    SOURCE is the directory of a device or of the ledger, whose program may be running, or the archive of a night.
 
     A day runs from one drawer count to the next. Totals are computed from the signed sales and checked against the
-    Z report that the register signed at closing. The report is provisional until the night is complete. Safe while
-    the register is running.
+    Z report that the register signed at closing. The report is provisional until the nights in it are complete.
 
     \b
     Examples:
       tapmesh report ./crepes
       tapmesh report ./crepes --z 12
       tapmesh report ./crepes --csv july.csv
-      tapmesh report ./bar-b --of "Bar A"
+      tapmesh report ./ledger --of "Bar A" --night 2
+      tapmesh report night-2.zip --root venue.pem
     """
+    if request.night is not None and number is not None:
+        raise click.UsageError("--z and --night cannot be combined: a Z report is always shown in full.")
     with exit_on_error():
-        path = resolve_device_directory(place, directory)
         check_csv_outputs(to_csv, decimal_comma=decimal_comma)
-        logs = read_journals(path, name, _format_hour)
-        finality = read_finality(path)
-        for journal in logs.journals:
-            if as_json:
-                _print_json(journal, logs, finality)
-            else:
-                echo_lines(_register_lines(journal, logs, number))
+        logs, scope, finality = _read(request, name)
+        if as_json:
+            for journal in logs.journals:
+                _print_json(journal, logs, scope, finality)
+        else:
+            echo_lines(_report_lines(logs, scope, number))
         if number is None and not as_json:  # A signed Z report is final, and is checked against its entries.
             echo_lines(finality.lines())
         if to_csv is not None:
-            write_new_file(to_csv, encode_csv(finality.mark_rows(_csv_rows(logs)), decimal_comma=decimal_comma))
+            rows = finality.mark_rows(scope.mark_rows(_csv_rows(logs)))
+            write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
             if not as_json:
                 echo(f"CSV written to {to_csv}")
         _raise_if_inconsistent(logs)
+
+
+def _read(request: ReportRequest, name: str | None) -> tuple[RegisterJournals, Scope, Finality]:
+    path, _, night = request
+
+    def from_holdings(holdings: Holdings) -> tuple[RegisterJournals, Scope, Finality]:
+        scope = find_scope(holdings.views, night)
+        logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
+        return logs, scope, find_finality(holdings, scope.night)
+
+    if path.is_file():
+        with open_verified_archive(request) as archive:
+            return from_holdings(archive.holdings)
+    if Role.SETTLEMENT in read_device_certificates(path)[1].roles:
+        with open_holdings(path) as holdings:
+            return from_holdings(holdings)
+    scope, finality = read_scope(path, night)
+    return read_journals(path, name, _format_hour, scope), scope, finality
 
 
 def _raise_if_inconsistent(logs: RegisterJournals) -> None:
@@ -115,29 +144,52 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
 # -- Text output -------------------------------------------------------------------------------------------------------
 
 
-def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: int | None) -> Iterator[str]:
+def _report_lines(logs: RegisterJournals, scope: Scope, number: int | None) -> Iterator[str]:
+    journals = logs.journals
+    if number is not None:
+        journals = tuple(journal for journal in journals if _find_z(journal, number) is not None)
+        if not journals:
+            names = {journal.register.name for journal in logs.journals}
+            subject = f"{names.pop()} has no" if len(names) == 1 else "no register has a"
+            raise NoSuchZReport(f"{subject} report Z {number} stored here")
+    suffixes = register_suffixes([journal.register for journal in logs.journals])
+    for index, journal in enumerate(journals):
+        if index:
+            yield ""
+        title = "" if scope.night is None else f", {scope.title}"
+        yield f"{journal.register.name}{suffixes[journal.register.serial]}{title}, amounts in {logs.currency.code}"
+        yield from _register_lines(journal, logs, scope, number)
+
+
+def _find_z(journal: RegisterJournal, number: int) -> ReportedDay | None:
+    return next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
+
+
+def _register_lines(
+    journal: RegisterJournal, logs: RegisterJournals, scope: Scope, number: int | None
+) -> Iterator[str]:
     currency = logs.currency
-    series = journal.register.receipt_series
-    yield f"{journal.register.name}{f', receipt series {series}' if series > 1 else ''}, amounts in {currency.code}"
     if journal.missing:
         yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
     if journal.invalid:
         yield f"{journal.invalid} of its entries are invalid: its log forked, it was revoked, or they break a rule."
     if not journal.days:
-        yield "nothing was sold yet"
+        yield "nothing was sold yet" if scope.night is None else "no sales"
         return
-    if number is None:
-        yield from _days_table(journal.days, currency)
-        yield from _without_receipt_lines(journal.days, currency)
-        selected = next((daily for daily in reversed(journal.days) if daily.lines), None)
-    else:
-        selected = next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
-        if selected is None:
-            raise NoSuchZReport(f"{journal.register.name} has no report Z {number} stored on this device")
+    if number is not None and (selected := _find_z(journal, number)) is not None:
         yield from z_report.z_report_lines(selected.day, _heading(journal, logs), currency)
-    if selected is not None:
-        yield ""
-        yield from _breakdown_lines(selected, logs)
+        yield from _breakdown_lines(f"Z {number}", [selected], currency)
+        return
+    yield from _days_table(journal.days, currency)
+    yield from _without_receipt_lines(journal.days, currency)
+    with_lines = [daily for daily in journal.days if daily.lines]
+    if with_lines and scope.night is not None:
+        yield from _breakdown_lines(scope.title.capitalize(), with_lines, currency)
+    elif with_lines:
+        latest = with_lines[-1]
+        yield from _breakdown_lines(
+            f"Z {latest.day.z}" if latest.signed else "The day that is open", [latest], currency
+        )
 
 
 def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
@@ -160,11 +212,12 @@ def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str
         return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f" {text:>10}" for text in cells).rstrip()
 
     for daily in days:
-        name = (
-            f"Z {daily.day.z:<4} {_format_minute(daily.day.closed_ms)}"
-            if daily.signed
-            else f"open   {_format_minute(daily.day.opened_ms)}"
-        )
+        if daily.signed is None:
+            name = f"open   {_format_minute(daily.day.opened_ms)}"
+        elif daily.is_part:
+            name = f"Z {daily.day.z:<4} (part)"
+        else:
+            name = f"Z {daily.day.z:<4} {_format_minute(daily.day.closed_ms)}"
         yield row(name, [daily], daily.day.difference_minor) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
     yield row("all", days, sum(daily.day.difference_minor or 0 for daily in days))
 
@@ -183,9 +236,9 @@ def _net_paid_minor(daily: ReportedDay, method: PaymentMethod) -> int:
     return 0 if paid is None else paid.in_minor - paid.back_minor
 
 
-def _breakdown_lines(daily: ReportedDay, logs: RegisterJournals) -> Iterator[str]:
-    totals, currency = daily.lines, logs.currency
-    yield f"Z {daily.day.z}, by product" if daily.signed else "The day that is open, by product"
+def _breakdown_lines(title: str, days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
+    totals = sorted((item for daily in days for item in daily.lines.items()), key=itemgetter(0))
+    yield from ("", f"{title}, by product")
     yield from _subtotal_lines(totals, lambda group: group.product, currency, by_amount=True)
     yield "by VAT rate"
     yield from _subtotal_lines(totals, _rate_label, currency, by_amount=True)
@@ -194,14 +247,14 @@ def _breakdown_lines(daily: ReportedDay, logs: RegisterJournals) -> Iterator[str
 
 
 def _subtotal_lines(
-    totals: dict[SalesGroup, SalesTotal],
+    totals: Sequence[tuple[SalesGroup, SalesTotal]],
     key: Callable[[SalesGroup], str],
     currency: Currency,
     *,
     by_amount: bool = False,
 ) -> Iterator[str]:
     subtotals: defaultdict[str, SalesTotal] = defaultdict(SalesTotal)
-    for group, total in sorted(totals.items()):
+    for group, total in totals:
         subtotals[key(group)].add(total.quantity, total.gross_minor, total.net_minor)
     order = sorted(subtotals.items(), key=lambda item: -item[1].gross_minor) if by_amount else subtotals.items()
     for name, total in order:
@@ -217,10 +270,8 @@ def _rate_label(group: SalesGroup) -> str:
 
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
-    register, names = journal.register, logs.cashiers
-    return z_report.ReportHeading(
-        register.name, _format_minute, lambda number: names.get(number, ""), register.receipt_id, journal.carried
-    )
+    register, name_of = journal.register, partial(cashier_label, logs.cashiers)
+    return z_report.ReportHeading(register.name, _format_minute, name_of, register.receipt_id, journal.carried)
 
 
 def _format_minute(time_ms: int) -> str:
@@ -234,12 +285,13 @@ def _format_hour(time_ms: int) -> str:
 # -- JSON and CSV output -----------------------------------------------------------------------------------------------
 
 
-def _print_json(journal: RegisterJournal, logs: RegisterJournals, finality: Finality) -> None:
+def _print_json(journal: RegisterJournal, logs: RegisterJournals, scope: Scope, finality: Finality) -> None:
     for daily in journal.days:
         fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
         fields |= {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
-        print_json({**fields, **integrity, **finality.fields()})
+        fields |= {"z": daily.day.z if daily.signed else None, "is_part": daily.is_part}
+        print_json({**fields, **integrity, **scope.fields(), **finality.fields()})
 
 
 def _csv_rows(logs: RegisterJournals) -> Iterator[Sequence[str | int]]:

@@ -97,11 +97,12 @@ def _money(report: NightReport) -> Markup:
 
 
 def _sources(report: NightReport) -> str:
-    """Describe the amounts that add up to the same total as the places."""
+    """Give the total of the places, and the amounts that it came from."""
     (label, top_ups_minor), *others = report.money_sources().items()
-    text = f"{label.capitalize()}: {amount(report, top_ups_minor)}"
+    total_minor = sum(report.money_places().values())
+    text = f"Total {amount(report, total_minor)}, from {label}: {amount(report, top_ups_minor)}"
     if report.money.unsettled_top_ups_minor:
-        text += f", of which {amount(report, report.money.unsettled_top_ups_minor)} not yet in the ledger"
+        text += f" ({amount(report, report.money.unsettled_top_ups_minor)} of it not yet in the ledger)"
     return "; ".join((text, *(f"{label}: {amount(report, minor)}" for label, minor in others if minor)))
 
 

@@ -17,6 +17,7 @@ import psycopg
 import pytest
 
 from mesh.views.wristbands.number import wristband_number
+from tests.closing_night import tapmesh
 from tests.ondisk.event import unpack_event, wait_until
 from tests.ondisk.test_released_events import assert_includes
 from tests.programs import unwrap
@@ -84,6 +85,15 @@ def test_archive_verifies(event):
     checked = json.loads(event.run("night", "verify", event.directory / "night-1.zip", "--root", root, "--json"))
     assert (checked["is_complete"], checked["report"]["money"]["on_wristbands_minor"]) == (True, sum(BALANCES))
     assert_risks(event, checked["report"]["cases"])
+
+
+def test_archive_and_ledger_give_the_gateways_reports(event):
+    gateway, archive = event.directory / "gateway", event.directory / "night-1.zip"
+    for command in (("report",), ("settlement", "takings")):
+        expected = event.run(*command, gateway, "--night", "1", "--json")
+        assert event.run(*command, archive, "--root", gateway / "root.pem", "--night", "1", "--json") == expected
+        assert event.run(*command, event.directory / "settlement", "--night", "1", "--json") == expected
+    assert "add --root" in tapmesh("report", archive, code=2)
 
 
 def test_night_shows_each_amount_once(event):

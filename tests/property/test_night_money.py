@@ -1,22 +1,36 @@
 """The night report's amounts equal the ledger's on histories full of faults, and its lower bounds are true."""
 
 from collections import Counter
+from dataclasses import replace
 from functools import cache
+from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from gateway.settlement.ledger import Account
+from gateway.settlement.sales_journal import stored_shifts
+from gateway.settlement.takings import compute_takings
+from gateway.settlement.takings_report import takings_fields
 from gateway.settlement_api import OfferedBatch
+from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender
 from mesh.entries.supplement import Supplement
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
+from mesh.views.night.money import money_section
+from mesh.views.night.report import ScopeKind
+from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.views.night.wording import Wording
 from tests.factory import LogWriter
 from tests.held_logs import HeldLogs, acknowledgements
+from tests.night_reports import troubled_night
 from tests.property import test_books
 from tests.register_log import by_tap, cash, line
+from tests.sums import amounts_in
 
 SEEDS = range(30)
 
@@ -75,7 +89,7 @@ class Evening(test_books.Evening):
 
 @cache
 def play(new_ledger, seed):
-    """Return the ledger's accounts and takings, and a device's report of the same entries."""
+    """Return the ledger's accounts and takings, and a device with the same entries."""
     evening = Evening(seed)
     logs = [*evening.logs, evening.office]
     with new_ledger(evening.venue.root) as ledger:
@@ -85,13 +99,14 @@ def play(new_ledger, seed):
     settled = {log.log_id: (log, evening.rng.randint(0, log.head_seq), None) for log in evening.logs}
     logs.append(acknowledgements(evening.venue, *settled.values()))
     held = HeldLogs(evening.venue, logs, seed=seed, revocations=evening.revocations, contested=contested)
-    return accounts, takings, held.money()
+    return accounts, takings, held
 
 
 @pytest.mark.proves("C8")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_losses_and_balances_equal_the_ledgers_accounts(new_ledger, seed):
-    accounts, _, money = play(new_ledger, seed)
+    accounts, _, held = play(new_ledger, seed)
+    money = held.money()
     for account in (Account.LOSS, Account.SUSPENSE, Account.BORNE_BY_VENUE):
         listed = sum(loss.amount_minor for loss in money.losses if loss.account == account.name.lower())
         assert listed == accounts[account], account
@@ -101,7 +116,8 @@ def test_losses_and_balances_equal_the_ledgers_accounts(new_ledger, seed):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_sales_and_drawers_equal_the_takings(new_ledger, seed):
-    _, report, money = play(new_ledger, seed)
+    _, report, held = play(new_ledger, seed)
+    money = held.money()
     expected = {
         device.serial: (one.sold_minor - one.refunded_minor + one.by_method.total(), one.topped_up_minor)
         for device, one in report.by_device()
@@ -119,8 +135,58 @@ def test_sales_and_drawers_equal_the_takings(new_ledger, seed):
     assert {drawer for drawer in drawers if not drawer[1]} <= open_shifts
 
 
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_places_of_the_money_add_up_to_its_sources_whatever_is_missing(seed):
+    evening = Evening(seed)
+    rng, logs = evening.rng, [*evening.tills, *evening.bars]
+    stored = [log.fork(rng.choice([None, rng.randint(1, len(log.entries))])) for log in logs]
+    settled = acknowledgements(evening.venue, *((log, rng.randint(0, log.head_seq), 300) for log in logs))
+    money = HeldLogs(evening.venue, [*stored, evening.office, settled], revocations=evening.revocations).money()
+    report = replace(troubled_night(), money=money.places, totals=money.totals)
+    assert sum(report.money_places().values()) == sum(report.money_sources().values())
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_takings_on_a_device_equal_the_ledgers(new_ledger, seed):
+    _, expected, held = play(new_ledger, seed)
+    found = compute_takings(stored_shifts(held, WHOLE_EVENT))
+    assert takings_fields(found, {}) == takings_fields(expected, {})
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_nights_add_up_to_the_event_wherever_they_divide_a_log(new_ledger, seed):
+    _, takings, held = play(new_ledger, seed)
+    nights, wording = split_at_random(held, Random(seed)), Wording(Currency("EUR", 2), 0)
+    parts = [money_section(held, nights, night.number, (), wording, night_only=True) for night in nights]
+    assert amounts_in([(part.places, part.devices) for part in parts], but="on_wristbands_minor") == amounts_in(
+        [(held.money().places, held.money().devices)], but="on_wristbands_minor"
+    )
+    scopes = [Scope(ScopeKind.NIGHT, night.number, NightIndex(nights).night_of) for night in nights]
+    reports = [compute_takings(stored_shifts(held, scope)) for scope in scopes]
+    assert amounts_in(map(additive_takings, reports)) == amounts_in([additive_takings(takings)])
+
+
+def split_at_random(held, rng):
+    """Return three nights, with two arbitrary boundaries in every log."""
+    cuts = {log_id: [0, *sorted(rng.choices(range(1, 15), k=2)), ENTRY_SEQ_MAX] for log_id in held.geneses}
+    return [
+        SimpleNamespace(
+            number=number,
+            is_corrections=number == 3,
+            devices=(),
+            spans={log_id: range(*seqs[number - 1 : number + 1]) for log_id, seqs in cuts.items()},
+        )
+        for number in (1, 2, 3)
+    ]
+
+
+def additive_takings(report):
+    differences = {(shift.register.serial, shift.day.z): shift.day.difference_minor for shift in report.shifts}
+    return dict(report.hours), dict(report.products.by_name), report.by_cashier(), differences
+
+
 def test_the_histories_have_losses_for_many_reasons(new_ledger):
-    reasons = {loss.reason for seed in SEEDS for loss in play(new_ledger, seed)[2].losses}
+    reasons = {loss.reason for seed in SEEDS for loss in play(new_ledger, seed)[2].money().losses}
     assert reasons >= {
         "double_spend",
         "invalid_credit",

@@ -11,20 +11,21 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 from zipfile import ZipFile
 
-from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError, StorageError
-from mesh.shell.archive.container import BadArchive, create_signed_zip, open_signed_zip
+from mesh.shell.archive.container import BadArchive, create_signed_zip, open_signed_zip, open_unauthenticated_zip
 from mesh.shell.archive.holdings import ArchiveHoldings
 from mesh.shell.archive.logs import archived_log_ids, log_member, write_log
 from mesh.shell.archive.manifest import Manifest, decode_manifest, encode_manifest, linked_peers
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.system.files import require_absent
-from mesh.views.night.assemble import NoSuchNight, night_report
+from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus
 from mesh.views.night.report import NightReport, Severity
+from mesh.views.night.scope import NoSuchNight
 from mesh.views.tables import Tables
 
 SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
@@ -71,6 +72,15 @@ class CheckedArchive:
     withheld: int
     untrusted: tuple[str, ...]
     """The devices with a log that is untrusted after a fork or a bad signature."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenArchive:
+    """A verified archive as the source of reports."""
+
+    holdings: Holdings
+    manifest: Manifest
+    checked: CheckedArchive
 
 
 def _require_archivable(holdings: Holdings, report: NightReport, *, allow_incomplete: bool) -> None:
@@ -120,7 +130,7 @@ def write_archive(
         try:
             withheld = [entry for log_id in sorted(holdings.geneses) for entry in write_log(archive, holdings, log_id)]
             manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), linked_peers(live))
-            archive.writestr(MANIFEST, encode_manifest(manifest))
+            archive.writestr(MANIFEST, encode_manifest(manifest, identity.root))
             with _replay(archive, identity.root, identity.certificate, on_progress) as (archived, checked):
                 _require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
                 if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
@@ -139,15 +149,42 @@ def write_archive(
 
 def verify_archive(path: Path, root: VenueRoot, on_progress: Progress = lambda done, total: None) -> CheckedArchive:
     """Check an archive against the venue's root certificate, or raise :class:`BadArchive`."""
-    try:
-        with open_signed_zip(path, root) as (archive, signer):
-            stated = _read_json(archive, REPORT)
-            with _replay(archive, root, signer, on_progress) as (holdings, checked):
-                if problem := _signer_problem(holdings):
-                    raise BadArchive(problem)
+    with open_archive(path, root, on_progress) as archive:
+        return archive.checked
+
+
+@contextmanager
+def open_archive(path: Path, root: VenueRoot, on_progress: Progress) -> Iterator[OpenArchive]:
+    """Like :func:`verify_archive`, but keep the entries readable until the block ends."""
+    with _naming_the_file(path), open_signed_zip(path, root) as (archive, signer):
+        stated = _read_json(archive, REPORT)
+        with _replay(archive, root, signer, on_progress) as (holdings, checked):
+            if problem := _signer_problem(holdings):
+                raise BadArchive(problem)
             _compare_reports(stated, json.loads(json.dumps(asdict(checked.report))))
             _check_names(archive, is_complete=checked.report.is_complete)
-            return checked
+            yield OpenArchive(holdings, decode_manifest(_read_json(archive, MANIFEST)), checked)
+
+
+def read_stated_root(path: Path) -> VenueRoot:
+    """Return the root certificate in an archive's manifest. It can reveal damage, but proves nothing about a forger."""
+    with _naming_the_file(path), open_unauthenticated_zip(path) as archive:
+        stated = _read_json(archive, MANIFEST).get("root")
+        if stated is None:
+            raise LocalError(
+                f"{path} was written by an earlier version, and does not include the venue's certificate: add --root "
+                "with the file from 'tapmesh venue root'"
+            )
+        try:
+            return parse_venue_root(bytes.fromhex(stated))
+        except (PeerError, TypeError, ValueError) as error:
+            raise BadArchive("its manifest has no valid 'root'") from error
+
+
+@contextmanager
+def _naming_the_file(path: Path) -> Iterator[None]:
+    try:
+        yield
     except BadArchive as error:
         raise BadArchive(f"{path} is not a valid archive: {error}") from error
 

@@ -40,6 +40,7 @@ _COMMENT_BYTES_MAX: Final = 2 * CERTIFICATE_BYTES_MAX + _SIGNATURE_CHARS + 32
 _MEMBERS_MAX: Final = LOGS_MAX + 16
 _READ_BYTES: Final = 2**20
 _ENCRYPTED: Final = 0x1
+_ZIP_ERRORS: Final = (BadZipFile, zlib.error, EOFError, NotImplementedError, UnicodeDecodeError)
 
 
 class BadArchive(PeerError):
@@ -68,13 +69,27 @@ def open_signed_zip(path: Path, root: VenueRoot) -> Iterator[tuple[ZipFile, Devi
             with ZipFile(file) as archive:
                 _check_members(archive)
                 yield archive, signer
-        except (BadZipFile, zlib.error, EOFError, NotImplementedError, UnicodeDecodeError) as error:
+        except _ZIP_ERRORS as error:
             raise BadArchive(f"its signer wrote a malformed ZIP file ({error})") from error
         except OSError as error:
             raise StorageError(f"{path} cannot be read: {error.strerror}; try another copy") from error
 
 
-def _authenticate(file: BinaryIO, root: VenueRoot) -> DeviceCertificate:
+@contextmanager
+def open_unauthenticated_zip(path: Path) -> Iterator[ZipFile]:
+    """Yield a signed ZIP file without checking its signature, or raise :class:`BadArchive`."""
+    with open_file(path, meaning="the archive") as file:
+        try:
+            _read_comment(file)
+            with ZipFile(file) as archive:
+                _check_members(archive)
+                yield archive
+        except (*_ZIP_ERRORS, OSError, ValueError) as error:
+            raise BadArchive(f"it is damaged ({error})") from error
+
+
+def _read_comment(file: BinaryIO) -> tuple[bytes, bytes]:
+    """Return the signer's certificate and the signature."""
     size = file.seek(0, os.SEEK_END)
     if size > ARCHIVE_BYTES_MAX:
         raise BadArchive(f"it is larger than {ARCHIVE_BYTES_MAX >> 30} GiB, the limit for an archive")
@@ -87,7 +102,12 @@ def _authenticate(file: BinaryIO, root: VenueRoot) -> DeviceCertificate:
         )
     if int(comment[1]) != _VERSION:
         raise BadArchive(f"it has format {int(comment[1])}, and this version of tapmesh reads format {_VERSION}")
-    certificate, signature = bytes.fromhex(comment[2].decode()), bytes.fromhex(comment[3].decode())
+    return bytes.fromhex(comment[2].decode()), bytes.fromhex(comment[3].decode())
+
+
+def _authenticate(file: BinaryIO, root: VenueRoot) -> DeviceCertificate:
+    certificate, signature = _read_comment(file)
+    size = file.seek(0, os.SEEK_END)
     try:
         signer = parse_device_certificate(certificate, root)
     except PeerError as error:

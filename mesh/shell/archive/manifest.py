@@ -7,7 +7,7 @@ import re
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Final, TypeVar
 
-from mesh.core.certificate import DeviceCertificate
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.offline_limits import ConfiguredLimits
@@ -69,12 +69,13 @@ def linked_peers(live: LiveStatus | None) -> tuple[LinkedPeer, ...] | None:
     )
 
 
-def encode_manifest(manifest: Manifest) -> bytes:
+def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
     config = manifest.config
     document = {
         "night": manifest.night,
         "numbered_nights": manifest.has_numbered_nights,
         "unix_ms": manifest.unix_ms,
+        "root": root.der,
         "settings": {
             "name": config.name,
             "currency": config.currency.code,

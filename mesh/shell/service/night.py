@@ -18,6 +18,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.night.assemble import night_report
 from mesh.views.night.faults import LocalState, StoredHoldings
 from mesh.views.night.report import NightReport
+from mesh.views.night.scope import NightChoice
 
 _STATUS_TIMEOUT_S: Final = 5.0
 
@@ -45,11 +46,11 @@ def live_status(directory: Path) -> dict[str, Any] | None:
         return None
 
 
-def read_night(directory: Path, night: int | None = None) -> NightReport:
-    """Report on a night, by default the current one, from a running or stopped device."""
+def read_night(directory: Path, night: NightChoice | None = None) -> NightReport:
+    """Report on a night with its own figures, or by default on the current one with those of the whole event."""
     now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
     with open_holdings(directory) as holdings:
         # A running program measures the space that it may use itself.
         disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
         local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
-        return night_report(holdings, now_ms, live, night, local=local)
+        return night_report(holdings, now_ms, live, night, local=local, night_only=night is not None)

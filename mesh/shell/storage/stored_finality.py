@@ -19,6 +19,7 @@ from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durabil
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.closes_only import fold_closes
 from mesh.views.night.provisional import Finality, WaitReason, find_finality
+from mesh.views.night.scope import WHOLE_EVENT, NightChoice, Scope, find_scope
 
 _RECENT_ENTRIES: Final = 512
 """This many entries at the end of an acknowledgement log usually supersede the others (docs/spec/settlement.md)."""
@@ -58,8 +59,8 @@ class _StoredExtents:
         return self._logs[log_id].read(first_seq, last_seq)
 
 
-def read_finality(directory: Path) -> Finality:
-    """The reports of a damaged store are provisional."""
+def read_scope(directory: Path, night: NightChoice | None) -> tuple[Scope, Finality]:
+    """Return the scope of a report, and whether it is final. A damaged store has only a provisional whole event."""
     root, _ = read_device_certificates(directory)
     paths = [directory / name for name in (OWN_FILE, REPLICA_FILE) if (directory / name).exists()]
     try:
@@ -67,10 +68,13 @@ def read_finality(directory: Path) -> Finality:
             stores = (BatchStore(path, Durability.PROCESS, read_only=True) for path in paths)
             logs = _StoredExtents(root, (files.enter_context(closing(store)) for store in stores))
             logs.fold_acknowledgements(_RECENT_ENTRIES)
-            finality = find_finality(logs)
+            scope = find_scope(logs.views, night)
+            finality = find_finality(logs, scope.night)
             if not finality.is_provisional or any(one.reason is not WaitReason.NOT_SETTLED for one in finality.awaited):
-                return finality
+                return scope, finality
             logs.fold_acknowledgements(ENTRY_SEQ_MAX)
-            return find_finality(logs)
+            return scope, find_finality(logs, scope.night)
     except (StorageError, PeerError):
-        return Finality(is_provisional=True, awaited=())
+        if night is not None:
+            raise
+        return WHOLE_EVENT, Finality(is_provisional=True, awaited=())

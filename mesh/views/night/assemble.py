@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from mesh.core.currency import Currency
-from mesh.errors import LocalError
 from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.bars import BarDescription, unsettled_problems
 from mesh.views.night.cases import cases_section
@@ -24,38 +23,38 @@ from mesh.views.night.report import (
     NightReport,
     Observer,
     Problem,
+    ScopeKind,
     Severity,
 )
+from mesh.views.night.scope import NightChoice, scope_kind, select_night
 from mesh.views.night.verdict import Verdict
 from mesh.views.night.wording import Wording
 
 _NO_CURRENCY: Final = Currency("XXX", 2)
 
 
-class NoSuchNight(LocalError):
-    """The requested night has not begun."""
-
-
 def night_report(
     holdings: Holdings,
     now_ms: int,
     live: Mapping[str, Any] | None = None,
-    night: int | None = None,
+    night: NightChoice | None = None,
     *,
     local: LocalState | None = None,
+    night_only: bool = False,
 ) -> NightReport:
-    """Report on a night, by default the current one. `live` is the status of the holder's running program."""
+    """Report on a night, by default the current one. `live` is the status of the holder's running program.
+
+    The sales and top-ups are those of the whole event, unless `night_only` is set.
+    """
     views = holdings.views
     config = views.venue.document()
     wording = Wording(_NO_CURRENCY if config is None else config.currency, now_ms)
     presence = presence_section(holdings, now_ms, live)
     active = {serial for serial, evidence in presence.devices.items() if evidence.is_active}
     nights = inferred_nights(views, active) if views.closes.is_inferred else find_nights(views)
-    number = current_night(nights).number if night is None else night
-    if not 1 <= number <= len(nights):
-        raise NoSuchNight(f"night {number} has not begun: this device knows of nights 1 to {len(nights)}")
+    number = (current_night(nights) if night is None else select_night(nights, night)).number
     cases, case_problems = cases_section(holdings, wording)
-    money = money_section(holdings, nights, number, cases, wording)
+    money = money_section(holdings, nights, number, cases, wording, night_only=night_only)
     measured = measure_nights(holdings, nights, active, money.doubted)
     verdict = Verdict(measured[number - 1], measured[: number - 1], measured[number:] if night is None else ())
     remedies = Remedies(views.devices.all())
@@ -105,6 +104,8 @@ def night_report(
         latency=presence.latency,
         backlogs=backlogs,
         totals=money.totals,
+        scope=scope_kind(nights[number - 1]) if night_only else ScopeKind.EVENT,
+        nights=money.nights,
     )
 
 

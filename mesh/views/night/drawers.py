@@ -10,6 +10,7 @@ from mesh.core.kinds import Lane
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
 from mesh.views.night.report import Drawer, Problem, Severity
+from mesh.views.night.scope import NightIndex
 from mesh.views.night.wording import Wording
 
 LISTED_MAX: Final = 5
@@ -20,25 +21,27 @@ _COUNT: Final = "Count the cash, and type 'count' with the amount there."
 
 
 class DrawerShift(NamedTuple):
-    """A drawer, and the logs with its float and cash movements; if there are none, the log with its count."""
+    """A drawer, and the nights of its float and cash movements; if there are none, the night of its count."""
 
     drawer: Drawer
-    log_ids: AbstractSet[bytes]
+    nights: AbstractSet[int]
 
 
-def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog]) -> Iterator[DrawerShift]:
+def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
     """Yield each counted shift of a register, and then the open one if it has a float or has moved cash.
 
     While entries may be missing, a count is compared with the amount that the register itself expected.
     """
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
-    expected_minor, used_in, is_whole = 0, set[bytes](), True
+    expected_minor, used_in, is_whole = 0, set[int](), True
     for log in logs:
         is_whole = is_whole and _has_earlier_logs(holdings, log)
         for _, last_seq, totals, _, cash_count in log.runs:
+            # An archive of 73e99c44 has a revoked device's untrusted logs in no night, and their drawers in every one.
+            nights = {index.night_of(log.log_id, last_seq)} if log.log_id in index else {1, index.newest}
             if totals and totals.cash_postings:
                 expected_minor += totals.cash_minor
-                used_in.add(log.log_id)
+                used_in |= nights
             if cash_count is None:
                 continue
             found_minor, z, signed_expected_minor = cash_count
@@ -46,8 +49,8 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog]) -> Iterator[Draw
                 if not is_whole or last_seq > holdings.held_seq(log.log_id):
                     expected_minor = signed_expected_minor
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
-                yield DrawerShift(drawer, used_in or {log.log_id})
-            expected_minor, used_in = found_minor, set() if z else {*used_in, log.log_id}
+                yield DrawerShift(drawer, used_in or nights)
+            expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
         yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
 
@@ -61,15 +64,9 @@ def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
     )
 
 
-def drawers_of_night(
-    shifts: Iterable[DrawerShift], earlier_logs: AbstractSet[bytes], later_logs: AbstractSet[bytes]
-) -> list[Drawer]:
+def drawers_of_night(shifts: Iterable[DrawerShift], night: int) -> list[Drawer]:
     """Select the shifts that were in use during a night, and the earlier ones that are still not counted."""
-    return [
-        drawer
-        for drawer, log_ids in shifts
-        if not log_ids <= later_logs and (drawer.z is None or not log_ids <= earlier_logs)
-    ]
+    return [drawer for drawer, nights in shifts if min(nights) <= night and (drawer.z is None or night <= max(nights))]
 
 
 def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:

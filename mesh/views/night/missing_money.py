@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -40,8 +40,12 @@ class MissingMoney:
     shared_debits_minor: int = 0
     shared_credits_minor: int = 0
     """Both are sums of several consecutive writes, of which this device made at least the last."""
-    settled_minor: int = 0
-    """The sales less voids that the ledger has acknowledged."""
+    settled: dict[bytes, int] = field(default_factory=dict)
+    """The sales less voids that the ledger has acknowledged, by log id."""
+
+    @property
+    def settled_minor(self) -> int:
+        return sum(self.settled.values())
 
     @property
     def at_least_minor(self) -> int:
@@ -75,8 +79,8 @@ def find_missing_money(
             elif (writer.serial, card, debits_minor + credits_minor) not in unfinished:  # That one has no entry.
                 found.debits_minor += debits_minor
                 found.credits_minor += credits_minor
-    for serial, amount_minor in _settled_elsewhere(holdings, logs):
-        missing[serial].settled_minor += amount_minor
+    for serial, log_id, amount_minor in _settled_elsewhere(holdings, logs):
+        missing[serial].settled[log_id] = amount_minor
     return missing
 
 
@@ -130,13 +134,13 @@ class _Writers:
         return named[0] if len(named) == 1 else None
 
 
-def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> Iterator[tuple[int | None, int]]:
-    """Yield the author and the sales less voids of the entries that the ledger has, and that are not stored here."""
+def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> Iterator[tuple[int | None, bytes, int]]:
+    """Yield the author, the log and the sales less voids of the entries that only the ledger has."""
     receipts, trust = holdings.views.receipts, holdings.views.trust
     for log_id in receipts.acknowledged_logs():
         if holdings.settled_seq(log_id) <= max(0, holdings.held_seq(log_id)):
             continue
         head, serial = receipts.settled_head(log_id), trust.author(log_id)
         if head is not None and head.sum_minor is not None and (serial is None or trust.contested_from(log_id) is None):
-            stored_minor = logs[log_id].settled.control_minor if log_id in logs else 0
-            yield serial, head.sum_minor - stored_minor
+            stored_minor = sum(part.settled.control_minor for part in logs[log_id].nights) if log_id in logs else 0
+            yield serial, log_id, head.sum_minor - stored_minor

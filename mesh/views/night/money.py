@@ -1,22 +1,38 @@
-"""Every amount in the night report (docs/spec/sales.md). Only the drawers are those of one night."""
+"""Every amount in the night report (docs/spec/sales.md).
+
+Sales and top-ups are those of the whole event or of one night. Drawers are always those of one night. Balances and
+losses depend on a wristband's whole history, so they are always those of the event.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from mesh.core.kinds import SELLING, Role
+from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.division import Night
 from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.views.night.missing_money import MissingMoney, find_missing_money
-from mesh.views.night.registers import MoneyLog, read_registers
-from mesh.views.night.report import Case, DeviceMoney, Drawer, EventTotals, Loss, MoneyPlaces, Problem, Severity
+from mesh.views.night.registers import LogTotals, read_registers
+from mesh.views.night.report import (
+    Case,
+    DeviceMoney,
+    Drawer,
+    EventTotals,
+    Loss,
+    MoneyPlaces,
+    NightFigures,
+    Problem,
+    Severity,
+)
+from mesh.views.night.scope import NightIndex
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import TapReader, examine_wristbands
-from mesh.views.sales.running_totals import add_up
+from mesh.views.sales.running_totals import Totals, add_up
 from mesh.views.wristbands.losses import LossAccount, LossReason
 from mesh.views.wristbands.risk import assess_event
 
@@ -32,30 +48,49 @@ class MoneySection:
     problems: tuple[Problem, ...]
     doubted: frozenset[int]
     """The serials of the devices with any evidence of missing entries, in the whole event."""
+    nights: tuple[NightFigures, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Amounts:
+    """The additive amounts of the event or of one night."""
+
+    stored: Sequence[LogTotals]
+    missing: Mapping[int | None, MissingMoney]
+    unsettled_missing_minor: int
 
 
 def money_section(
-    holdings: Holdings, nights: Sequence[Night], number: int, cases: Sequence[Case], wording: Wording
+    holdings: Holdings,
+    nights: Sequence[Night],
+    number: int,
+    cases: Sequence[Case],
+    wording: Wording,
+    *,
+    night_only: bool = False,
 ) -> MoneySection:
-    """Compute the amounts for night `number` of `nights`. All stored money entries must have been folded."""
-    reader = TapReader(holdings)
+    """Compute the amounts for night `number` of `nights`. All stored money entries must have been folded.
+
+    With `night_only`, the sales and top-ups of other nights are left out.
+    """
+    reader, index = TapReader(holdings), NightIndex(nights)
     wristbands = examine_wristbands(holdings, reader)
-    registers = read_registers(holdings, wristbands.unposted)
+    registers = read_registers(holdings, wristbands.unposted, index)
     logs = {log.log_id: log for of_register in registers.values() for log in of_register}
     missing = find_missing_money(holdings, reader, wristbands.with_gaps, logs)
-    shifts = (shift for of_register in registers.values() for shift in drawer_shifts(holdings, of_register))
-    drawers = drawers_of_night(shifts, _logs_of(nights[: number - 1]), _logs_of(nights[number:]))
+    stored = [part for log in logs.values() for part in log.nights]
+    amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
+    if night_only:
+        amounts = _restrict(amounts, index, number)
+    shifts = (shift for of_register in registers.values() for shift in drawer_shifts(holdings, of_register, index))
+    drawers = drawers_of_night(shifts, number)
     closed = {str(part.device.serial) for part in nights[number - 1].devices if part.close is not None}
     losses = list_losses(holdings, wristbands.losses)
-    places = _places(holdings, logs.values(), missing, wristbands.balance_minor)
+    places = _places(holdings, amounts, wristbands.balance_minor)
     return MoneySection(
-        devices={
-            device.serial: _device_money(registers.get(device.serial, ()), missing[device.serial])
-            for device in holdings.views.devices.all()
-            if device.roles & SELLING
-        },
+        devices=_money_by_device(holdings, amounts),
         places=places,
-        totals=_totals(logs.values(), places, losses, cases),
+        totals=_totals(_sum_stored(amounts.stored), places, losses, cases),
         drawers=tuple(drawers),
         losses=tuple(shorten_losses(losses)),
         problems=(
@@ -64,49 +99,80 @@ def money_section(
             *_unattributed_problems(holdings, missing, wording),
         ),
         doubted=frozenset(serial for serial, found in missing.items() if serial is not None and found.has_any),
+        nights=tuple(_night_figures(night, stored) for night in nights),
     )
 
 
-def _logs_of(nights: Iterable[Night]) -> set[bytes]:
-    return {log_id for night in nights for part in night.devices for log_id in part.spans}
+def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:
+    """Keep one night's amounts. Wristband records and unknown logs name no night, so they count in the newest."""
+
+    def in_night(found: MissingMoney) -> MissingMoney:
+        settled = {
+            log_id: amount_minor
+            for log_id, amount_minor in found.settled.items()
+            if index.night_of(log_id, ENTRY_SEQ_MAX) == number
+        }
+        return replace(found if number == index.newest else MissingMoney(), settled=settled)
+
+    return _Amounts(
+        [part for part in amounts.stored if part.night == number],
+        {serial: in_night(found) for serial, found in amounts.missing.items()},
+        amounts.unsettled_missing_minor if number == index.newest else 0,
+    )
 
 
-def _device_money(logs: Sequence[MoneyLog], missing: MissingMoney) -> DeviceMoney:
-    held = add_up(part for log in logs for part in (log.settled, log.unsettled))
+def _sum_stored(parts: Iterable[LogTotals]) -> Totals:
+    return add_up(totals for part in parts for totals in (part.settled, part.unsettled))
+
+
+def _night_figures(night: Night, stored: Iterable[LogTotals]) -> NightFigures:
+    totals = _sum_stored(part for part in stored if part.night == night.number)
+    return NightFigures(night.number, night.is_corrections, totals.sales_minor, totals.top_ups_minor)
+
+
+def _money_by_device(holdings: Holdings, amounts: _Amounts) -> dict[int, DeviceMoney]:
+    by_serial: defaultdict[int, list[LogTotals]] = defaultdict(list)
+    for part in amounts.stored:
+        by_serial[part.serial].append(part)
+    return {
+        device.serial: _device_money(by_serial[device.serial], amounts.missing.get(device.serial, MissingMoney()))
+        for device in holdings.views.devices.all()
+        if device.roles & SELLING
+    }
+
+
+def _device_money(parts: Sequence[LogTotals], missing: MissingMoney) -> DeviceMoney:
+    stored = _sum_stored(parts)
     return DeviceMoney(
-        held_minor=held.recorded_minor,
-        unsettled_minor=sum(log.unsettled.recorded_minor for log in logs),
+        held_minor=stored.recorded_minor,
+        unsettled_minor=sum(part.unsettled.recorded_minor for part in parts),
         missing_minor=missing.at_least_minor,
-        sales_minor=held.sales_minor,
-        top_ups_minor=held.top_ups_minor,
+        sales_minor=stored.sales_minor,
+        top_ups_minor=stored.top_ups_minor,
     )
 
 
-def _places(
-    holdings: Holdings, logs: Collection[MoneyLog], missing: Mapping[int | None, MissingMoney], on_wristbands_minor: int
-) -> MoneyPlaces:
+def _places(holdings: Holdings, amounts: _Amounts, on_wristbands_minor: int) -> MoneyPlaces:
     """Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones."""
-    settled, unsettled = add_up(log.settled for log in logs), add_up(log.unsettled for log in logs)
+    parts = amounts.stored
+    settled, unsettled = add_up(part.settled for part in parts), add_up(part.unsettled for part in parts)
     if Role.GATEWAY in holdings.certificate.roles:
         on_phones_minor, at_gateway_minor = 0, unsettled.sales_minor
     else:
-        on_phones_minor, at_gateway_minor = sum(log.carried.sales_minor for log in logs), 0
+        on_phones_minor, at_gateway_minor = sum(part.carried.sales_minor for part in parts), 0
     at_bars_minor = unsettled.sales_minor - on_phones_minor - at_gateway_minor
     return MoneyPlaces(
         on_wristbands_minor=on_wristbands_minor,
-        at_bars_minor=at_bars_minor + _unsettled_missing_sales(holdings, missing),
+        at_bars_minor=at_bars_minor + amounts.unsettled_missing_minor,
         on_phones_minor=on_phones_minor,
         at_gateway_minor=at_gateway_minor,
-        in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in missing.values()),
+        in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in amounts.missing.values()),
         top_ups_minor=settled.top_ups_minor + unsettled.top_ups_minor,
         unsettled_top_ups_minor=unsettled.top_ups_minor,
     )
 
 
-def _totals(
-    logs: Iterable[MoneyLog], places: MoneyPlaces, losses: Sequence[Loss], cases: Iterable[Case]
-) -> EventTotals:
-    stored = add_up(part for log in logs for part in (log.settled, log.unsettled))
+def _totals(stored: Totals, places: MoneyPlaces, losses: Sequence[Loss], cases: Iterable[Case]) -> EventTotals:
     sales_minor = places.at_bars_minor + places.on_phones_minor + places.at_gateway_minor + places.in_ledger_minor
     balances_minor = Counter[str]()
     for loss in losses:

@@ -5,8 +5,10 @@ The running totals (:mod:`mesh.views.sales.running_totals`) are used wherever th
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind
@@ -16,28 +18,39 @@ from mesh.entries.tap_validation import TapRejection, author_of, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.scope import NightIndex
 from mesh.views.sales.running_totals import Run, Totals, add_up, read_movements
 
 
-@dataclass(frozen=True, slots=True)
-class MoneyLog:
-    """A money log's runs, which all have totals, and their sums."""
+class LogTotals(NamedTuple):
+    """The sums of a money log's entries in one night."""
 
-    log_id: bytes
-    genesis: Genesis
-    runs: Sequence[Run]
+    serial: int
+    night: int
     settled: Totals
     unsettled: Totals
     carried: Totals
     """The part of `unsettled` that a phone has picked up."""
 
 
-def read_registers(holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> dict[int, list[MoneyLog]]:
+@dataclass(frozen=True, slots=True)
+class MoneyLog:
+    """A money log's runs, which all have totals and belong to one night each, and their sums."""
+
+    log_id: bytes
+    genesis: Genesis
+    runs: Sequence[Run]
+    nights: Sequence[LogTotals]
+
+
+def read_registers(
+    holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], index: NightIndex
+) -> dict[int, list[MoneyLog]]:
     """Return the money logs of each register that has any, oldest first. The keys are serials, ordered by name.
 
     `unposted` has the taps to leave out (:class:`~mesh.views.night.wristbands.WristbandFindings`).
     """
-    reader = _LogReader(holdings, unposted)
+    reader = _LogReader(holdings, unposted, index)
     return {
         device.serial: [reader.read(log_id) for log_id in log_ids]
         for device in holdings.views.devices.all()
@@ -46,8 +59,8 @@ def read_registers(holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, i
 
 
 class _LogReader:
-    def __init__(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> None:
-        self._holdings, self._unposted = holdings, unposted
+    def __init__(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], index: NightIndex) -> None:
+        self._holdings, self._unposted, self._index = holdings, unposted, index
         self._cached = holdings.views.totals.runs()
         self._rejected: dict[bytes, list[int]] = {}
         for log_id, seq in holdings.views.cards.refused():
@@ -62,16 +75,22 @@ class _LogReader:
     def read(self, log_id: bytes) -> MoneyLog:
         settled_seq = self._holdings.settled_seq(log_id)
         carried_seq = self._carried.get(log_id, settled_seq)
-        runs = self._read_runs(log_id, settled_seq, carried_seq)
+        runs = self._read_runs(log_id, {settled_seq, carried_seq, *self._index.boundaries(log_id)})
+        by_night: defaultdict[int, list[Run]] = defaultdict(list)
+        for run in runs:
+            by_night[self._index.night_of(log_id, run.last_seq)].append(run)
 
-        def totals(after_seq: int, last_seq: int) -> Totals:
-            return add_up(run.totals for run in runs if after_seq < run.last_seq <= last_seq and run.totals)
+        def totals(night: int, after_seq: int, last_seq: int) -> Totals:
+            return add_up(run.totals for run in by_night[night] if after_seq < run.last_seq <= last_seq and run.totals)
 
-        parts = totals(-1, settled_seq), totals(settled_seq, ENTRY_SEQ_MAX), totals(settled_seq, carried_seq)
-        return MoneyLog(log_id, self._holdings.geneses[log_id], runs, *parts)
+        genesis = self._holdings.geneses[log_id]
+        stages = (-1, settled_seq), (settled_seq, ENTRY_SEQ_MAX), (settled_seq, carried_seq)
+        serial = genesis.certificate.serial
+        nights = [LogTotals(serial, night, *(totals(night, *stage) for stage in stages)) for night in by_night]
+        return MoneyLog(log_id, genesis, runs, nights)
 
-    def _read_runs(self, log_id: bytes, settled_seq: int, carried_seq: int) -> list[Run]:
-        """Return runs that cover a log once, and do not extend across the end of either of these entries."""
+    def _read_runs(self, log_id: bytes, boundaries: Collection[int]) -> list[Run]:
+        """Return runs that cover a log once, and do not extend across the end of any entry in `boundaries`."""
         seen = self._nonces.setdefault(self._holdings.geneses[log_id].certificate.serial, set())
         is_forked = self._holdings.views.trust.contested_from(log_id) is not None
         invalid = {*self._unposted.get(log_id, {}).values(), *self._rejected.get(log_id, ())}
@@ -81,8 +100,7 @@ class _LogReader:
             if (
                 totals is None
                 or first_seq < next_seq
-                or first_seq <= settled_seq < last_seq
-                or first_seq <= carried_seq < last_seq
+                or any(first_seq <= seq < last_seq for seq in boundaries)
                 or (invalid and not invalid.isdisjoint(range(first_seq, last_seq + 1)))
             ):
                 continue
@@ -98,14 +116,14 @@ class _LogReader:
 
     def _read_entries(self, log_id: bytes, first_seq: int, last_seq: int, seen: set[bytes]) -> Iterator[Run]:
         genesis, unposted = self._holdings.geneses[log_id], self._unposted.get(log_id, {})
-        entries = _posted_entries(self._holdings.batches(log_id, first_seq, last_seq), genesis, unposted)
+        entries = posted_entries(self._holdings.batches(log_id, first_seq, last_seq), genesis, unposted)
         for seq, totals, nonces, cash_count in read_movements(entries, genesis, self._holdings.views.root):
             if seen.isdisjoint(nonces):
                 seen.update(nonces)
                 yield Run(seq, seq, totals, nonces, cash_count)
 
 
-def _posted_entries(batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes]) -> Iterator[Fields]:
+def posted_entries(batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes]) -> Iterator[Fields]:
     """Yield each entry once, except for the taps that are invalid or not posted."""
     author, excluded = author_of(genesis.certificate), set(unposted)
     for batch in batches:

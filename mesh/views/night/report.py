@@ -30,6 +30,14 @@ class Severity(StrEnum):
     """Someone has to look at this, but no entry is missing."""
 
 
+class ScopeKind(StrEnum):
+    """What a report's sales and top-ups cover."""
+
+    EVENT = "event"
+    NIGHT = "night"
+    CORRECTIONS = "corrections"
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     code: str
@@ -68,7 +76,7 @@ class Presence:
 
 @dataclass(frozen=True, slots=True)
 class DeviceMoney:
-    """The money that one selling device has recorded during the event.
+    """The money that one selling device has recorded within the report's scope.
 
     The first three amounts add up all taps and other payments, including refunds and payouts, as `tapmesh status` does.
     """
@@ -146,14 +154,14 @@ class Courier:
 
 @dataclass(frozen=True, slots=True)
 class MoneyPlaces:
-    """The event's money so far.
+    """The money within the report's scope.
 
     The four places after the first divide the sales less refunds, by all payment methods. Each sale counts where its
     entry has come furthest.
     """
 
     on_wristbands_minor: int = 0
-    """The balances according to the stored entries."""
+    """The balances according to all stored entries, whatever the scope."""
     at_bars_minor: int = 0
     """This includes the sales that only wristband records show."""
     on_phones_minor: int = 0
@@ -166,7 +174,10 @@ class MoneyPlaces:
 
 @dataclass(frozen=True, slots=True)
 class EventTotals:
-    """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups."""
+    """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups.
+
+    Only the two amounts of sales are limited to the report's scope.
+    """
 
     at_risk_minor: int = 0
     lost_minor: int = 0
@@ -282,6 +293,16 @@ class EarlierNight:
 
 
 @dataclass(frozen=True, slots=True)
+class NightFigures:
+    """The stored sales less refunds, and top-ups less payouts, of one night."""
+
+    night: int
+    is_corrections: bool
+    sales_minor: int
+    top_ups_minor: int
+
+
+@dataclass(frozen=True, slots=True)
 class NightReport:
     venue: str
     currency: str
@@ -307,17 +328,24 @@ class NightReport:
     latency: TapLatency | None
     backlogs: tuple[ZoneBacklog, ...] = ()
     totals: EventTotals = EventTotals()
+    scope: ScopeKind = ScopeKind.EVENT
+    nights: tuple[NightFigures, ...] = ()
+    """Every night of the event, whatever the scope."""
 
-    def money_places(self) -> dict[str, int]:
-        """Return where the money is, with each amount in one place. Their sum equals that of `money_sources`."""
+    def sales_places(self) -> dict[str, int]:
+        """Return the sales less refunds, by how far their entries have come."""
         money = self.money
         return {
-            "on wristbands": max(0, money.on_wristbands_minor - self.totals.missing_sales_minor),
             "at bars only": money.at_bars_minor,
             "on phones": money.on_phones_minor,
             "at the gateway": money.at_gateway_minor,
             "in the ledger": money.in_ledger_minor,
         }
+
+    def money_places(self) -> dict[str, int]:
+        """Return where the money is, with each amount in one place. For the event, `money_sources` has the same sum."""
+        on_wristbands_minor = max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
+        return {"on wristbands": on_wristbands_minor, **self.sales_places()}
 
     def money_sources(self) -> dict[str, int]:
         """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""

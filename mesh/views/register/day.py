@@ -199,7 +199,7 @@ def days_of_shifts(
     """Yield the totals, the signed totals and the records of each of a register's shifts."""
     day = BusinessDay()
     for records in shifts:
-        closing = _add_records(day, records)
+        closing = add_records(day, records)
         yield day, closing, records
         if closing is not None:
             day = day_after(closing, day.drawer.counted_minor or 0)
@@ -228,7 +228,7 @@ def day_after(closing: ClosingTotals, counted_minor: int) -> BusinessDay:
 def add_entry(day: BusinessDay, entry: Entry) -> ClosingTotals | None:
     """Add the next entry to `day`. Return the signed totals if the entry closes the day."""
     posted = day.journal.post(_validated_fields(entry))
-    return _add_records(day, [*posted, *day.journal.flush()])
+    return add_records(day, [*posted, *day.journal.flush()])
 
 
 def _validated_fields(entry: Entry) -> Fields:
@@ -237,7 +237,8 @@ def _validated_fields(entry: Entry) -> Fields:
     return fields_of(entry)
 
 
-def _add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTotals | None:
+def add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTotals | None:
+    """Add records of one shift to `day`. Return the signed totals if they end with its count."""
     closing = None
     for till, group in groupby(records, attrgetter("till")):
         batch = list(group)
@@ -253,7 +254,7 @@ def _add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingT
 
 
 def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord]) -> None:
-    for _, cashier, _, postings, receipt, total_minor, is_refund, _ in records:
+    for _, cashier, _, postings, receipt, total_minor, is_refund, _, _ in records:
         if receipt:
             day.receipts += 1
             day.first_receipt = day.first_receipt or receipt

@@ -55,20 +55,31 @@ class JournalRecord(NamedTuple):
     is_refund: bool = False
     till: TillBody | None = None
     """The float, cash movement or count. Its amount includes the supplement's excess."""
+    night: int = 0
+    """The number of the entry's night, if the journal can look it up. A receipt has the night of its taps."""
 
 
-_Unmatched = tuple[SalesAccount, int, int, int, int]
-"""A tap without a receipt: (account, amount, quantity, cashier, time)."""
+_Unmatched = tuple[SalesAccount, int, int, int, int, int]
+"""A tap without a receipt: (account, amount, quantity, cashier, time, night)."""
 
 
 class Journal:
     """Posts one register's money entries, which must be valid and in order. They may start anywhere.
 
     With `deduplicate`, a sale or tap that the register signed again, as it may after a restore, is posted once.
+    `night_of` takes a log id and a seq.
     """
 
-    def __init__(self, bar: str = "", register: int = 0, *, deduplicate: bool = False) -> None:
+    def __init__(
+        self,
+        bar: str = "",
+        register: int = 0,
+        *,
+        deduplicate: bool = False,
+        night_of: Callable[[bytes, int], int] | None = None,
+    ) -> None:
         self._shift = Shift(bar, register, 1)
+        self._night_of, self._night = night_of, 0
         self._signed_in: int | None = None
         self._supplement: tuple[bytes, int, Supplement] | None = None
         """The latest supplement, after the log id and seq of the entry that it describes."""
@@ -80,12 +91,14 @@ class Journal:
         """By tap id, until :meth:`flush` posts them."""
         self._flushed: dict[bytes, _Unmatched] = {}
         self._reversals: list[_Unmatched] = []
-        self._unposted: dict[bytes, tuple[int, Shift, int, int]] = {}
-        """By tap id: the amount by which tenders exceed the tap, and the shift, cashier and time of the last one."""
+        self._unposted: dict[bytes, tuple[int, Shift, int, int, int]] = {}
+        """By tap id: the amount by which tenders exceed the tap, and the last one's shift, cashier, time and night."""
 
     def post(self, entry: Fields) -> tuple[JournalRecord, ...]:
         """Return the records that the next entry adds. A count also flushes the journal, and is the last record."""
         _, log_id, seq, _, time_ms, kind, body = entry
+        if self._night_of is not None:
+            self._night = self._night_of(log_id, seq)
         supplement = None
         if self._supplement is not None:
             supplement = self._supplement[2] if self._supplement[:2] == (log_id, seq) else None
@@ -105,9 +118,10 @@ class Journal:
 
     def flush(self) -> tuple[JournalRecord, ...]:
         """Return the records of the taps that have no receipt so far."""
+        method, taps = PaymentMethod.WRISTBAND, (*self._reversals, *self._unmatched.values())
         records = tuple(
-            JournalRecord(self._shift, cashier, time_ms, transfer(PaymentMethod.WRISTBAND, amount, account, quantity))
-            for account, amount, quantity, cashier, time_ms in (*self._reversals, *self._unmatched.values())
+            JournalRecord(self._shift, cashier, time_ms, transfer(method, amount, account, quantity), night=night)
+            for account, amount, quantity, cashier, time_ms, night in taps
         )
         self._flushed |= self._unmatched
         self._unmatched.clear()
@@ -116,9 +130,10 @@ class Journal:
 
     def unposted(self) -> list[JournalRecord]:
         """Return the records that cancel tenders without a tap. Call this last: a later refund may cancel them too."""
+        method = PaymentMethod.WRISTBAND
         return [
-            JournalRecord(shift, cashier, time_ms, transfer(PaymentMethod.WRISTBAND, -excess, SalesAccount.UNPOSTED))
-            for tap_id, (excess, shift, cashier, time_ms) in self._unposted.items()
+            JournalRecord(shift, cashier, time_ms, transfer(method, -excess, SalesAccount.UNPOSTED), night=night)
+            for tap_id, (excess, shift, cashier, time_ms, night) in self._unposted.items()
             if excess and tap_id not in self._aborted
         ]
 
@@ -131,10 +146,11 @@ class Journal:
         if operation in _PAYMENT_OPERATIONS:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]
             earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
-            self._unmatched[tap_id] = account, earlier_minor + sign * amount_minor, quantity, cashier, time_ms
+            total_minor = earlier_minor + sign * amount_minor
+            self._unmatched[tap_id] = account, total_minor, quantity, cashier, time_ms, self._night
             return ()
         postings = tap_postings(operation, amount_minor, supplement)
-        return (JournalRecord(self._shift, cashier, time_ms, postings),) if postings else ()
+        return (JournalRecord(self._shift, cashier, time_ms, postings, night=self._night),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         number, nonce, cashier, is_refund, taps, postings, total_minor = read_sale(body)
@@ -146,11 +162,14 @@ class Journal:
             postings += rounding_postings(supplement.rounding_minor)
         elif is_refund and self._signed_in is not None:
             cashier = self._signed_in  # Earlier releases copied the original sale's cashier.
+        night = self._night
+        if self._night_of is not None:  # A restart may have come between the tap and its receipt.
+            night = next((self._unmatched[tap_id][-1] for tap_id, _ in taps if tap_id in self._unmatched), night)
         for tap_id, amount_minor in taps:
             if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
                 earlier_minor = self._unposted.get(tap_id, (0,))[0]
-                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms
-        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, is_refund),)
+                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, night
+        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, is_refund, None, night),)
 
     def _post_till(self, till: TillBody, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         self._signed_in = till.cashier
@@ -158,9 +177,8 @@ class Journal:
             return ()
         if supplement is not None:
             till = replace(till, amount_minor=till.amount_minor + supplement.excess_minor)
-        record = JournalRecord(
-            self._shift, till.cashier, time_ms, till_postings(till.what, till.amount_minor), till=till
-        )
+        postings = till_postings(till.what, till.amount_minor)
+        record = JournalRecord(self._shift, till.cashier, time_ms, postings, till=till, night=self._night)
         if till.closing is None:
             return (record,)
         records = (*self.flush(), record)
@@ -173,8 +191,8 @@ class Journal:
             return tap[1]
         if (tap := self._flushed.pop(tap_id, None)) is None:
             return 0
-        account, amount_minor, quantity, cashier, _ = tap
-        self._reversals.append((account, -amount_minor, -quantity, cashier, time_ms))
+        account, amount_minor, quantity, cashier, _, _ = tap
+        self._reversals.append((account, -amount_minor, -quantity, cashier, time_ms, self._night))
         return amount_minor
 
 

@@ -8,15 +8,17 @@ def check_night_amounts(outcome):
     accounts = outcome.tally.accounts
     loaded = -accounts["top_ups"] - accounts["payouts"]
     for directory in (outcome.ledger, outcome.stations[0].host.directory):
-        first = read_night(directory, 1)
-        reports = [first, *(read_night(directory, night) for night in range(2, read_night(directory).night + 1))]
-        money, devices = first.money, {device.serial: device.money for device in first.devices}
+        event = read_night(directory)
+        reports = [read_night(directory, one.night) for one in event.nights]
+        money, devices = event.money, {device.serial: device.money for device in event.devices}
         assert (money.on_wristbands_minor, money.top_ups_minor) == (loaded - accounts["wristbands"], loaded)
         sales = sum(device.sales_minor for device in devices.values())
         assert (money.at_bars_minor, money.in_ledger_minor) == (
             (0, sales) if directory == outcome.ledger else (sales, 0)
         )
-        assert not first.losses
+        assert not event.losses
+        assert sum(report.money.top_ups_minor for report in reports) == loaded
+        assert sum(sum(report.sales_places().values()) for report in reports) == sales
         for station in outcome.stations:
             serial, tally = str(station.host.serial), station.tally
             other_methods = sum(tally.payments[method] for method in ("cash", "card", "voucher"))

@@ -149,4 +149,5 @@ def test_resolved_case_shows_its_cost_and_the_money_adds_up():
         replace(night, cases=(case,), money=money, totals=EventTotals(lost_minor=450, missing_sales_minor=1950))
     )
     assert "EUR 4.50 lost" in text_of(page, "cases") and "at risk" not in text_of(page, "cases")
-    assert all(text in text_of(page, "money") for text in ("10.50 on wristbands", "payouts: 50.00; lost: 4.50"))
+    assert "10.50 on wristbands" in text_of(page, "money")
+    assert "Total 54.50, from top-ups less payouts: 50.00; lost: 4.50" in text_of(page, "money")

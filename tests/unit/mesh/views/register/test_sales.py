@@ -18,9 +18,10 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
-from mesh.shell.storage.register_logs import UnknownRegister, read_journals
+from mesh.shell.storage.register_logs import read_journals
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, ConfigFields, make_initial_change
+from mesh.views.register.journals import UnknownRegister
 from mesh.views.register.sales import (
     DaySales,
     group_sales,

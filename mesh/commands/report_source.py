@@ -1,0 +1,114 @@
+"""The source and the scope of a report: a device's directory, the ledger's, or an archive; the event or one night."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import wraps
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import click
+
+from mesh.commands.inspection import format_time, resolve_device_directory
+from mesh.commands.output import exit_on_error
+from mesh.core.certificate import parse_venue_root
+from mesh.errors import LocalError
+from mesh.shell.identity.keys import read_certificate
+from mesh.views.night.scope import CORRECTIONS, NightChoice
+
+if TYPE_CHECKING:
+    from mesh.shell.archive.archive import OpenArchive
+
+_ARCHIVE_SUFFIX: Final = ".zip"
+
+
+class _NightType(click.ParamType):  # type: ignore[type-arg]
+    name = f"N|{CORRECTIONS}"
+
+    def get_metavar(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
+        return self.name
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> NightChoice:
+        text = str(value).strip().lower()
+        if text == CORRECTIONS:
+            return CORRECTIONS
+        if not (text.isdecimal() and len(text) < 10 and int(text)):
+            self.fail(f"{value!r} is neither the number of a night, from 1, nor '{CORRECTIONS}'.", param, ctx)
+        return int(text)
+
+
+class ReportRequest(NamedTuple):
+    path: Path
+    """An existing directory, or else an archive."""
+    root_file: Path | None
+    night: NightChoice | None
+
+
+def source_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add SOURCE, `--dir`, `--root` and `--night`, and pass them as the argument `request`."""
+
+    @wraps(command)
+    def with_request(
+        place: Path | None, directory: Path | None, root_file: Path | None, night: NightChoice | None, **others: object
+    ) -> None:
+        with exit_on_error():
+            request = ReportRequest(_resolve_source(place, directory, root_file), root_file, night)
+        command(request=request, **others)
+
+    path = click.Path(path_type=Path)
+    for option in (
+        click.option(
+            "--night", type=_NightType(), help="Show only this night, or the corrections after the end of the event."
+        ),
+        click.option(
+            "--root",
+            "root_file",
+            type=click.Path(path_type=Path, dir_okay=False),
+            help="Verify an archive against the venue's certificate: 'tapmesh venue root'.",
+        ),
+        click.option("--dir", "directory", type=path, help="Same as SOURCE."),
+        click.argument("place", type=path, metavar="[SOURCE]", required=False),
+    ):
+        option(with_request)
+    return with_request
+
+
+def _resolve_source(place: Path | None, directory: Path | None, root_file: Path | None) -> Path:
+    """Return an existing directory or file, or raise `LocalError`."""
+    path = place or directory
+    if path is not None and os.path.isfile(path):  # noqa: PTH113  (`Path.is_file` raises if access is denied)
+        return path
+    if path is not None and path.suffix == _ARCHIVE_SUFFIX and not os.path.lexists(path):
+        raise LocalError(f"the archive {path} does not exist")
+    path = resolve_device_directory(place, directory)
+    if root_file is not None:
+        raise click.UsageError("--root applies only to an archive: a directory has its own copy of the certificate.")
+    return path
+
+
+@contextmanager
+def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
+    """Verify an archive, and say on standard error who signed it and whether its venue was confirmed."""
+    # These imports would take a tenth of the time that `tapmesh night` has.
+    from mesh.commands.progress import progress_bar  # noqa: PLC0415
+    from mesh.shell.archive.archive import open_archive, read_stated_root  # noqa: PLC0415
+
+    path, root_file, _ = request
+    if root_file is None:
+        root = read_stated_root(path)
+    else:
+        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+    with ExitStack() as stack:
+        with progress_bar("verifying") as on_progress:
+            archive = stack.enter_context(open_archive(path, root, on_progress))
+        when = format_time(archive.manifest.unix_ms, "%Y-%m-%d %H:%M", zone=None)
+        click.echo(f"Note: {path} has the entries that {archive.checked.signer.name} had on {when}.", err=True)
+        if root_file is None:
+            click.echo(
+                f"Warning: its origin is not verified. It is intact, but only by the certificate inside it "
+                f"({root.fingerprint}). Add --root with the venue's certificate.",
+                err=True,
+            )
+        yield archive

@@ -1,0 +1,24 @@
+"""Adds up nested reports, to compare the nights of an event with the whole."""
+
+from collections import Counter
+from dataclasses import fields, is_dataclass
+
+
+def amounts_in(reports, but=None):
+    """Sum the integers of all reports by their path. Sums of zero, and the key `but`, are left out."""
+    totals = Counter()
+
+    def add(path, value):
+        if is_dataclass(value):
+            value = {member.name: getattr(value, member.name) for member in fields(value)}
+        if isinstance(value, list | tuple):
+            value = dict(enumerate(value))
+        if isinstance(value, dict):
+            for key in value.keys() - {but}:
+                add((*path, key), value[key])
+        elif type(value) is int:
+            totals[path] += value
+
+    for report in reports:
+        add((), report)
+    return {path: total for path, total in totals.items() if total}
