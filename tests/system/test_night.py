@@ -72,7 +72,7 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
     count_and_close(b, "105")
     count_and_close(a, "107")
     eventually(lambda: night(gate)["verdict"] == "2 of 3 bars are in")
-    assert "night write-off Spare --tonight" in run(TAPMESH, "night", gate).stdout
+    assert "night write-off Spare --night 1" in run(TAPMESH, "night", gate).stdout
     assert "for night 1" in run_ok(
         TAPMESH, "night", "write-off", "Spare", "--tonight", "--venue", office, *OFFLINE, peer
     )
@@ -84,7 +84,7 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
     assert night(gate, "--night", "1")["is_complete"], "a close is durable"
     count_and_close(a, "103")
     run_ok(TAPMESH, "night", "write-off", "Spare", "--venue", office, "--reason", "stolen", *OFFLINE, peer)
-    eventually(lambda: states(night(gate)) == {"Bar A": "closed", "Bar B": "silent", "Spare": "written_off"})
+    eventually(lambda: states(night(gate)) == {"Bar A": "closed", "Bar B": "not_opened", "Spare": "written_off"})
     for number, flags in (("1", ()), ("2", ("--incomplete",))):
         run_ok(TAPMESH, "night", "close", "--dir", gate, "--out", tmp_path / f"night-{number}", *flags)
     b.start(peer, nfc=False).until("closed")
@@ -95,16 +95,21 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
 
 
 @pytest.mark.full
-def test_shutdown_of_a_released_reader_closes_its_night(tmp_path, stack):
+def test_manager_closes_the_night_of_a_reader_that_can_only_stop(tmp_path, stack):
     office = create_office(tmp_path / "event")
-    old = Reader(enrol(office, "Old", "reader"), stack, unpack("c69db43a", tmp_path / "release"))
+    old = Reader(enrol(office, "Old", "reader"), stack, unpack("68aeeda", tmp_path / "release"))
     new = Reader(enrol(office, "New", "reader"), stack)
-    old.start(peer_option(new.start(nfc=False)), nfc=False)
+    peer = peer_option(new.start(nfc=False))
+    old.start(peer, nfc=False)
     sell(old, "5")
     eventually(lambda: states(night(new.directory))["Old"] == "active")
     new.request("close", "closed")
     eventually(lambda: states(night(old.directory))["New"] == "closed")
     old.program.quit()
+    eventually(lambda: json.loads(run_ok(TAPMESH, "status", new.directory, "--json"))["stopped"]["readers"])
+    assert not night(new.directory)["is_complete"]
+    assert "night close-for Old --night 1" in run(TAPMESH, "night", new.directory).stdout
+    run_ok(TAPMESH, "night", "close-for", "Old", "--night", "1", "--venue", office, *OFFLINE, peer)
     eventually(lambda: night(new.directory)["is_complete"])
 
 

@@ -30,6 +30,7 @@ from mesh.core.offline_limits import ConfiguredLimits, Limit
 from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.end import EndBody
+from mesh.entries.night import CloseBody
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
@@ -111,6 +112,7 @@ def test_last_activity_of_a_forked_log_is_independent_of_arrival_order(night, di
 def test_open_bars_and_duplicated_devices_are_reported(night):
     never = night.venue.device("Bar 3", Role.READER)
     night.office.append(Kind.DEVICE, never.certificate.der)
+    night.control.append(Kind.CLOSE, CloseBody(True, (), False, b"").encode())
     night.control.append(Kind.END, EndBody(None, ()).encode())
     copies = [LogWriter(night.bars[1].device, number=number) for number in (1, 2)]
     for copy in copies:

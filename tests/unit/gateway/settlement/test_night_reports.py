@@ -20,6 +20,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.heartbeat import Heartbeat
 from mesh.entries.night import EVERY_NIGHT, WriteOffBody
+from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.shell.service.night import read_night
 from mesh.shell.storage import stored_finality
 from tests.closing_night import ClosingNight, tapmesh
@@ -69,6 +70,8 @@ def test_reports_are_provisional_until_the_night_is_complete_and_after_a_later_s
     for _ in range(20):
         later.abort(bytes(16), b"")
     event.band.sell(later, 100)
+    assert waiting_for(event) == {"Bar F": "not_closed"}
+    event.open(event.bar.device, Lane.CONTROL).append(Kind.NIGHT_MARK, NightMark(NightEvent.OPENED, 2).encode())
     assert waiting_for(event) == {"Bar F": "not_closed", "Till": "not_closed"}
 
 

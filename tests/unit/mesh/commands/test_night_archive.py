@@ -76,7 +76,7 @@ def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(e
     checked = event.verify("night-1-incomplete.zip")
     assert not checked["is_complete"] and "Bar F" in checked["missing"][0]
     with open_holdings(gate) as holdings:
-        assert [end.night for end in holdings.views.closes.night_ends()] == [1]
+        assert [end.body.night for end in holdings.views.closes.night_ends()] == [1]
 
     event.close(event.bar)
     assert "not reached the ledger" in tapmesh("night", "close", event.replica(), code=2)

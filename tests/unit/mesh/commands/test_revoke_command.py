@@ -38,9 +38,9 @@ class Theft:
         first = LogWriter(self.till, known=[control])
         self.guest.issue(first, 10000)
         control.append(Kind.CLOSE, CloseBody(True, (KnownHead(first.log_id, 1, first.head_id),), True, b"").encode())
-        self.second = LogWriter(self.till, number=1, known=[control, first], time_ms=NOON_MS + DAY_MS)
+        self.second = LogWriter(self.till, number=1, known=[control, first], time_ms=NOON_MS + DAY_MS, night=2)
         self.other.issue(self.second, 2000)
-        stolen = LogWriter(self.till, number=2, known=[control, first, self.second], time_ms=THEFT_MS + 60_000)
+        stolen = LogWriter(self.till, number=2, known=[control, first, self.second], time_ms=THEFT_MS + 60_000, night=2)
         self.thief.issue(stolen, 50000)
         self.hold(control, first, self.second, stolen)
         self.before_theft = f"{self.second.log_id.hex()[:12]}:1"
@@ -160,4 +160,4 @@ def test_revoked_gateway_keeps_the_nights_that_it_ended_before_a_heartbeat(theft
     control.append(Kind.NIGHT_END, NightEndBody(2, ()).encode())
     theft.hold(control, telemetry)
     theft.run("--cut", f"{telemetry.log_id.hex()}:1", name="gate")
-    assert theft.query(lambda device: [end.night for end in device.views.closes.night_ends()]) == [1]
+    assert theft.query(lambda device: [end.body.night for end in device.views.closes.night_ends()]) == [1]

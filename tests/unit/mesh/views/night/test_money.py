@@ -266,7 +266,7 @@ def two_nights(event):
     first = register.log
     register.sell([line(500)], cash(500))
     control, closing = close(first), register.days()[-1].closing
-    register.log = LogWriter(first.device, number=1, known=[first, control])
+    register.log = LogWriter(first.device, number=1, known=[first, control], night=2)
     register.count(400, closing)
     register.sell([line(300)], cash(300))
     return first, control, register.log

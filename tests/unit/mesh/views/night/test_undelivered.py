@@ -12,6 +12,7 @@ from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.heartbeat import Heartbeat
 from mesh.entries.night import EVERY_NIGHT, CloseBody, WriteOffBody
+from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.entries.rules import RULES_LATEST
 from mesh.entries.wristband_record import key_id
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
@@ -219,8 +220,9 @@ def test_closed_zone_needs_the_update_again_in_the_second_night():
     event.close(TRUCK, is_final=False)
     assert event.lacking() == (("forêt",), ["truck"]), "a bar that was merely shut down may start again"
     event.close(TILL)
+    event.close(TRUCK)
     assert event.lacking() == ((), [])
-    Wristband(VENUE, 2).issue(event.log(TILL, start=1), 1000)
+    event.log(TILL, Lane.CONTROL).append(Kind.NIGHT_MARK, NightMark(NightEvent.OPENED, 2).encode())
     assert event.lacking() == (("forêt",), ["forest bar", "truck"])
 
 
