@@ -260,11 +260,13 @@ class SettlementService:
         if self._ledger_report is None:
             return error_response(HTTPStatus.NOT_FOUND, f"unknown path {path}")
         try:
-            return Response(HTTPStatus.OK, JSON, await self._ledger_report())
+            report = await self._ledger_report()
         except ChildFailed as error:
             return error_response(
                 HTTPStatus.SERVICE_UNAVAILABLE, f"the report failed, and nothing was changed: {error}"
             )
+        self._check_lease()
+        return Response(HTTPStatus.OK, JSON, report)
 
     def _sign(self, states: Sequence[HeadState]) -> tuple[bytes, ...]:
         return tuple(
