@@ -31,7 +31,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
     yield _source(report, wording)
     for night in report.earlier_nights:
         yield f"Night {night.night} is {'complete' if night.is_complete else 'incomplete'}."
-    states = Counter(bar.state.replace("_", " ") for bar in report.devices)
+    states = Counter(bar.shown_state.replace("_", " ") for bar in report.devices)
     sections = {
         "Problems, worst first": _problem_lines(report),
         **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
@@ -140,6 +140,8 @@ def _bar_line(bar: SellingDevice, wording: Wording) -> str:
 def _presence_text(presence: Presence, wording: Wording) -> str:
     if presence.is_active:
         return "active"
+    if presence.awaits_courier and presence.courier_due_ms is not None:
+        return f"a courier is due by {wording.clock(presence.courier_due_ms)}"
     return "never heard from" if presence.heard_ms is None else f"silent since {wording.clock(presence.heard_ms)}"
 
 

@@ -111,7 +111,11 @@ def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
 
     def row(device: SellingDevice) -> Sequence[Content]:
         action = (
-            None if device.action is None else tag("p.note" if device.presence.is_active else "p.remedy", device.action)
+            None
+            if device.action is None
+            else tag(
+                "p.note" if device.presence.is_active or device.presence.awaits_courier else "p.remedy", device.action
+            )
         )
         return (
             tag(f"span.lamp.{lamp(device)}", device.name),

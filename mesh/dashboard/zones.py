@@ -8,10 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.dashboard.text import natural_order
-from mesh.views.night.report import Courier, DeviceState, Gateway, NightReport, Presence, SellingDevice
+from mesh.views.night.report import BY_COURIER, Courier, DeviceState, Gateway, NightReport, Presence, SellingDevice
 
 UNKNOWN_ZONE: Final = "zone unknown"
-BY_COURIER: Final = "by_courier"
 
 
 @dataclass(slots=True)
@@ -43,15 +42,11 @@ def lamp(device: SellingDevice) -> str:
     """Return the CSS class that shows a device's state."""
     if device.state is DeviceState.CLOSED and not device.is_complete:
         return "closing"
-    return state_name(device)
+    return device.shown_state
 
 
 def presence_lamp(presence: Presence) -> str:
     return "active" if presence.is_active else BY_COURIER if presence.awaits_courier else "silent"
-
-
-def state_name(device: SellingDevice) -> str:
-    return BY_COURIER if device.state is DeviceState.SILENT and device.presence.awaits_courier else device.state
 
 
 def lag_by_serial(report: NightReport) -> dict[str, int]:
@@ -85,5 +80,5 @@ def is_forwarding(gateway: Gateway) -> bool:
 def count_states(devices: Sequence[SellingDevice]) -> str:
     """Summarise states, such as "2 silent, 15 active"."""
     order = dict.fromkeys((DeviceState.SILENT, DeviceState.ACTIVE, BY_COURIER, *DeviceState))
-    states = [state_name(device) for device in devices]
+    states = [device.shown_state for device in devices]
     return ", ".join(f"{states.count(state)} {state.replace('_', ' ')}" for state in order if state in states)

@@ -19,6 +19,7 @@ from mesh.views.night.presence import presence_section
 from mesh.views.night.presence_problems import STALE_CODES, presence_problems
 from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import (
+    DeviceState,
     EarlierNight,
     NightReport,
     Observer,
@@ -65,14 +66,16 @@ def night_report(
     ]
     bars = tuple(bar.row() for bar in described)
     backlogs, backlog_problems = backlogs_section(holdings, presence.devices)
-    is_complete = verdict.is_complete
+    is_complete, by_courier = verdict.is_complete, sum(bar.awaits_courier for bar in described)
+    # Guests walk faster than couriers, so wristbands routinely show taps whose entries have not arrived.
+    is_routine_gap = 0 < by_courier == sum(bar.state is DeviceState.SILENT for bar in bars)
     problems = [
         *case_problems,
         *presence_problems(holdings, presence, live, wording, is_complete=is_complete),
         *fault_problems(holdings, presence, live, local or LocalState(), wording),
         *filter(None, (bar.problem() for bar in described)),
         *unsettled_problems(bars),
-        *money.problems,
+        *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
         *backlog_problems,
         *verdict.problems(wording, remedies),
     ]
@@ -82,7 +85,7 @@ def night_report(
         exponent=wording.currency.exponent,
         night=number,
         is_complete=is_complete,
-        verdict=verdict.headline(),
+        verdict=verdict.headline(by_courier),
         unix_ms=now_ms,
         observer=Observer(
             holdings.certificate.name,

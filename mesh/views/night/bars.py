@@ -25,6 +25,13 @@ class BarDescription:
     wording: Wording
     remedies: Remedies
 
+    @property
+    def awaits_courier(self) -> bool:
+        """True if the bar is silent only because its next courier is not due yet."""
+        part = self.progress.part
+        is_routine = not part.is_reopened and part.current_night <= self.night
+        return self.progress.state is DeviceState.SILENT and self.presence.awaits_courier and is_routine
+
     def row(self) -> SellingDevice:
         progress, part = self.progress, self.progress.part
         return SellingDevice(
@@ -52,7 +59,7 @@ class BarDescription:
                 text = f"{self._name} is retired, but has not closed night {self.night}{self._at_least}."
                 write_off = self.remedies.write_off([part.device], None)
                 return self._blocking("retired", text, f"If it can still be started, close it. Otherwise {write_off}")
-            case DeviceState.SILENT:
+            case DeviceState.SILENT if not self.awaits_courier:
                 return self._silent()
             case DeviceState.ACTIVE if part.current_night > self.night:
                 text = f"{self._name} is in night {part.current_night}, but has not closed night {self.night}."
@@ -70,6 +77,8 @@ class BarDescription:
             return problem.remedy
         if self.progress.state is DeviceState.NOT_OPENED:
             return f"Start and close it. If it is not in use, {self._write_off}"
+        if self.awaits_courier:
+            return f"Send a courier there after it has closed. {self._close()}"
         if self.progress.state in OPEN_STATES:
             return self._close()
         return SETTLE if self.progress.unsettled_entries else None
@@ -97,6 +106,8 @@ class BarDescription:
             )
         reopened = " It has sold since it closed." if part.is_reopened else ""
         text = f"{self._name} is silent since {self.wording.clock(heard_ms)}{self._at_least}.{reopened}{self._reached}"
+        if (due_ms := self.presence.courier_due_ms) is not None and not self.presence.awaits_courier:
+            text += f" A courier was due by {self.wording.clock(due_ms)}."
         if not part.numbers_nights or part.current_night > self.night:
             return self._blocking("silent", text, f"Check its power and its connection. {self._close()}")
         remedy = f"Check its power, send someone there with a phone, and close it. If it is lost, {self._write_off}"

@@ -13,6 +13,7 @@ from mesh.core.kinds import Role
 from mesh.core.zone import plain_zone
 from mesh.entries.heartbeat import ContactType
 from mesh.entries.latency_body import Distribution
+from mesh.entries.night_mark import SignOffType
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
@@ -39,7 +40,7 @@ class PresenceSection:
     wrong_clocks: tuple[str, ...]
     """The names of the devices whose clocks disagree with the others."""
     in_use: tuple[DeviceCertificate, ...]
-    """The devices that are neither revoked nor retired."""
+    """The devices that are not revoked, and not switched off for good."""
     clock_offsets_ms: Mapping[int, int]
     """How far each device's clock is ahead of the observer's, by serial."""
 
@@ -62,7 +63,7 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     evidence = {device.serial: liveness.of(device.serial) for device in (holdings.certificate, *views.devices.all())}
     devices = {serial: _presence(one, zones.get(serial), last_visits.get(serial)) for serial, one in evidence.items()}
     devices |= _await_couriers(holdings, devices, evidence, now_ms)
-    in_use = [device for device in views.devices.all() if device.serial not in views.trust.revocations]
+    in_use = _devices_in_use(views, devices)
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
     return PresenceSection(
@@ -81,6 +82,13 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
         in_use=tuple(in_use),
         clock_offsets_ms={serial: liveness.offset_ms(serial) for serial in devices},
     )
+
+
+def _devices_in_use(views: DeviceViews, presence: Mapping[int, Presence]) -> list[DeviceCertificate]:
+    sign_offs = (entry.body for entry in views.closes.sign_offs())
+    given_up = {one.serial for one in sign_offs if one.type in {SignOffType.RETIRED, SignOffType.LOST}}
+    gone = {serial for serial, device in presence.items() if serial in given_up and not device.is_active}
+    return [one for one in views.devices.all() if one.serial not in gone and one.serial not in views.trust.revocations]
 
 
 def _presence(evidence: DeviceLiveness, zone: str | None, visit: _Visit | None) -> Presence:

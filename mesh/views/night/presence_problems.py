@@ -92,7 +92,8 @@ def _observer_problem(
 def _is_cut_off(own: DeviceCertificate, live: LiveStatus, others: Sequence[Presence]) -> bool:
     if Role.SETTLEMENT in own.roles:
         return not any(other.is_active for other in others)
-    return not live["peers"] and not any(other.awaits_courier for other in others)
+    is_served = live.get("has_had_contact", True) and any(other.awaits_courier for other in others)
+    return not live["peers"] and not is_served
 
 
 def _was_just_connected(live: LiveStatus, last_ms: int | None, wording: Wording) -> bool:

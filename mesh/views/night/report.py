@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final
 
 from mesh.views.wristbands.risk import Risk
+
+BY_COURIER: Final = "by_courier"
 
 
 class DeviceState(StrEnum):
@@ -112,6 +115,11 @@ class SellingDevice:
     """The operator's next step; None if there is nothing to do."""
     label: str = ""
     """Its name, with its fingerprint if another device has the same."""
+
+    @property
+    def shown_state(self) -> str:
+        """The state for people, to whom a bar is not silent while it awaits its courier."""
+        return BY_COURIER if self.state is DeviceState.SILENT and self.presence.awaits_courier else self.state
 
 
 @dataclass(frozen=True, slots=True)

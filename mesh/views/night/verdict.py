@@ -30,12 +30,13 @@ class Verdict:
     def is_complete(self) -> bool:
         return all(one.is_complete for one in (*self.earlier, self.progress, *self.later))
 
-    def headline(self) -> str:
+    def headline(self, by_courier: int = 0) -> str:
+        """`by_courier` of the silent bars count as open, because their next courier is not due yet."""
         devices, night = self.progress.devices, self.progress.night
         if not devices:
             return "No bar is known here"
         if not all(device.is_complete for device in devices):
-            return _count_bars(devices)
+            return _count_bars(devices, by_courier)
         if not all(one.is_complete for one in self.earlier):
             return "An earlier night is incomplete"
         if not self.is_complete:
@@ -109,8 +110,9 @@ class Verdict:
             yield Problem("closes_apart", Severity.WARNING, subject, text, remedy)
 
 
-def _count_bars(devices: Sequence[DeviceProgress]) -> str:
+def _count_bars(devices: Sequence[DeviceProgress], by_courier: int) -> str:
     total, states = len(devices), Counter(device.state for device in devices)
+    states.update({DeviceState.SILENT: -by_courier, DeviceState.ACTIVE: by_courier})
     if states[DeviceState.CLOSED] or not states[DeviceState.ACTIVE]:
         number, predicate = sum(device.is_complete for device in devices), "in"
     elif states[DeviceState.SILENT]:

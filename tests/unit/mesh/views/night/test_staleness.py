@@ -2,9 +2,17 @@
 
 import pytest
 
-from mesh.entries.heartbeat import UplinkState
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.heartbeat import Heartbeat, UplinkState
+from mesh.entries.night_mark import SignOffType
+from mesh.shell.service.night import open_holdings
+from mesh.views.config.automerge_document import ConfigEdit, make_change
+from mesh.views.night.assemble import night_report
 from mesh.views.night.report import Severity
-from tests.presence_site import GATE, HOUR_S, SERVICE, SPARE_GATE, A, B, Site, at, lost, serial, status
+from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
+from tests.closing_night import ClosingNight
+from tests.presence_site import GATE, HOUR_S, SERVICE, SPARE_GATE, VENUE, A, B, Site, at, lost, serial, status
 
 UP = UplinkState(None, 0)
 
@@ -31,7 +39,8 @@ def test_closing_routine_has_no_warning_but_the_next_day_has():
 
 
 def test_restarted_observer_is_cut_off_although_its_clock_resumed_where_it_stopped():
-    assert codes(switched_off(), 300, status(GATE, has_had_contact=False)) == {"observer_cut_off"}
+    for site in (switched_off(), forest()):
+        assert codes(site, 300, status(GATE, has_had_contact=False)) == {"observer_cut_off"}
 
 
 @pytest.mark.parametrize(
@@ -84,3 +93,25 @@ def test_observer_in_a_courier_zone_waits_for_other_zones_but_not_for_its_own():
     devices = site.section(600, live).devices
     assert (devices[serial(GATE)].awaits_courier, devices[serial(B)].awaits_courier) == (True, False)
     assert codes(site, 600, live, is_complete=False) == set()
+
+
+def test_report_has_no_problem_until_the_courier_is_overdue(tmp_path):
+    event = ClosingNight(tmp_path)
+    first, edit = decode_entry(event.office.entries[1]).body, ConfigEdit(courier_zones=(("main", 30),))
+    event.office.append(Kind.VENUE_CHANGE, make_change([first], event.office.log_id, edit))
+    for log in (event.till, event.bar):
+        event.open(log.device, Lane.TELEMETRY).append(Kind.HEARTBEAT, Heartbeat(10, "main").encode())
+    with open_holdings(event.replica()) as holdings:
+        heard_ms = max(holdings.last_ms.values())
+        in_time, overdue = (night_report(holdings, heard_ms + 60_000 * late, status(event.gate)) for late in (20, 40))
+    assert (in_time.verdict, in_time.problems) == ("2 of 2 bars are open", ())
+    silent = [problem.text for problem in overdue.problems if problem.code == "silent"]
+    assert len(silent) == 2 and all("A courier was due by" in text for text in silent)
+
+
+def test_retired_gateway_is_not_reported_as_silent():
+    site, office = switched_off(A), VENUE.device("office", Role.MANAGER)
+    assert codes(site, 600, status(A, B)) == {"gateway_silent"}
+    for kind, body in sign_off_entries(draft_sign_off(site.views, GATE.certificate, SignOffType.RETIRED, None)):
+        site.write(office, 600, kind, body, Lane.CONTROL)
+    assert codes(site, 600, status(A, B)) == set()
