@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -14,17 +14,20 @@ import click
 from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.progress import read_clocks
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.service import forward, report_status
 from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
+from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 
-SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
+SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M%z", "%Y-%m-%dT%H:%M%z")
+EARLIEST_ZONE: Final = timezone(timedelta(hours=14))
 
 
 @click.group()
@@ -99,8 +102,9 @@ def dead_letters(directory: Path, as_json: bool) -> None:
 @click.option(
     "--since",
     type=click.DateTime(SINCE_FORMATS),
-    metavar="'DATE HH:MM'",
-    help="Resend the events delivered since this time [default: all].",
+    metavar="'DATE HH:MM[+HH:MM]'",
+    help="Resend at least the events delivered since this time. Without a UTC offset, it may be in any time zone "
+    "[default: all].",
 )
 def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) -> None:
     """Resend taps and sales to backends, for example after a backend was restored from a backup.
@@ -112,7 +116,20 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
         addresses = parse_upstreams(upstreams)
         if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
             raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' where its gateway runs")
-        since_s, scope = (0.0, "everything") if since is None else (since.timestamp(), f"events since {since}")
+        since_s, scope = (0.0, "everything") if since is None else _resend_start(since)
         names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
         for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, names, since_s):
             echo(f"{scope} will be resent to {backend} as soon as this device's program runs")
+
+
+def _resend_start(since: datetime) -> tuple[float, str]:
+    """Return the earliest Unix time that `since` may mean, and its description. Refuse a time in the future."""
+    now = datetime.fromtimestamp(read_clocks().unix_s, UTC).astimezone()
+    if (since if since.tzinfo else since.replace(tzinfo=now.tzinfo)) > now:
+        raise LocalError(
+            f"{since:%Y-%m-%d %H:%M%z} is in the future: this machine's clock shows {now:%Y-%m-%d %H:%M%z}. Nothing "
+            "was changed. Check the time and its UTC offset, or leave out --since to resend everything"
+        )
+    earliest = since if since.tzinfo else since.replace(tzinfo=EARLIEST_ZONE)
+    clock = f"this machine's clock shows {now:%Y-%m-%d %H:%M%z}; if that is slow, leave out --since"
+    return earliest.timestamp(), f"at least the events since {since:%Y-%m-%d %H:%M%z} ({clock})"

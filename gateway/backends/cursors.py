@@ -8,7 +8,6 @@ backend has a different `address` key in each outbox, so the outboxes share thes
 
 from __future__ import annotations
 
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
@@ -18,25 +17,16 @@ from typing import Final, Generic, Protocol, TypeVar
 import apsw
 
 from gateway.backends.journal import BatchJournal
+from gateway.backends.progress import SNAPSHOT_TABLE, find_cursor, record_snapshot, rewind
 from gateway.settlement.database import BUSY_MS, select, transaction
 from gateway.upstreams.addresses import display_name
 from mesh.errors import LocalError, StorageError
 
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT NULL) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS progress (
-    address TEXT NOT NULL, unix_s REAL NOT NULL, told INTEGER NOT NULL, PRIMARY KEY (address, unix_s)
-) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS refused (
     address TEXT NOT NULL, name BLOB NOT NULL, answer TEXT NOT NULL, PRIMARY KEY (address, name)
 ) WITHOUT ROWID;
-"""
-PROGRESS_INTERVAL_S: Final = 60.0
-"""The interval between cursor snapshots, which is the resolution of `resend --since`."""
-_REWIND: Final = """
-UPDATE backend SET told = coalesce((
-    SELECT told FROM progress WHERE progress.address = backend.address AND unix_s <= ? ORDER BY unix_s DESC LIMIT 1
-), 0) WHERE address = ?
 """
 
 
@@ -62,7 +52,7 @@ class Outbox(ABC, Generic[ChangeT]):
         # CROSS JOIN makes SQLite scan the short list, not the outbox.
         self._dead_letters = f"refused CROSS JOIN {table} USING (name) WHERE address = ?"
         with transaction(db):
-            db.execute(schema + _TABLES)
+            db.execute(schema + _TABLES + SNAPSHOT_TABLE)
             self.journal = BatchJournal(db)
         ((newest,),) = select(db, f"SELECT coalesce(max(change), 0) FROM {table}")
         self.newest: int = newest
@@ -135,28 +125,26 @@ class Outbox(ABC, Generic[ChangeT]):
     def roll_back(self, address: str, checkpoint: str) -> None:
         """Queue again everything that a backend acknowledged after `checkpoint`."""
         with transaction(self._db):
-            cursor = self.journal.roll_back(address, checkpoint)
-            for table in ("backend", "progress"):  # Also `progress`, or `resend --since` could skip the lost events.
-                self._db.execute(f"UPDATE {table} SET told = min(told, ?) WHERE address = ?", (cursor, address))
+            rewind(self._db, address, self.journal.roll_back(address, checkpoint))
 
     def reset_cursors(self, addresses: Iterable[str]) -> None:
         with transaction(self._db):
-            self._db.executemany("INSERT OR REPLACE INTO backend VALUES (?, 0)", [(key,) for key in addresses])
+            for address in addresses:
+                self._db.execute("INSERT OR IGNORE INTO backend VALUES (?, 0)", (address,))
+                rewind(self._db, address, 0)
 
     def _advance_cursor(self, address: str, since: int, change: int) -> None:
         """Compare and set the cursor, so that a concurrent rewind is not overwritten."""
         if self.cursor(address) == since < change:
             self._db.execute("INSERT OR REPLACE INTO backend VALUES (?, ?)", (address, change))
-            now_s = time.time()
-            matches = select(self._db, "SELECT max(unix_s) FROM progress WHERE address = ?", (address,))
-            if matches[0][0] is None or not 0 <= now_s - matches[0][0] < PROGRESS_INTERVAL_S:
-                self._db.execute("INSERT OR REPLACE INTO progress VALUES (?, ?, ?)", (address, now_s, change))
+            record_snapshot(self._db, address, change)
 
 
 def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
-    """Rewind the named backends, or all if `names` is empty, to Unix time `since_s`. Return their display names.
+    """Rewind the named backends, or all if `names` is empty, to before Unix time `since_s`.
 
-    The forwarding program may have the file open. Raises `LocalError` if no backend matches.
+    Return their display names. The forwarding program may have the file open.
+    Raises `LocalError` if no backend matches.
     """
     if not path.exists():
         raise LocalError(f"this device has not delivered to any backend yet: there is no {path}")
@@ -165,7 +153,10 @@ def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> 
             db.set_busy_timeout(BUSY_MS)
             known = [address for (address,) in select(db, "SELECT address FROM backend ORDER BY address")]
             chosen = [address for address in known if not names or display_name(address) in names]
-            db.executemany(_REWIND, [(since_s, address) for address in chosen])
+            with transaction(db):
+                db.execute(SNAPSHOT_TABLE)  # An earlier release's file has none, so everything is resent.
+                for address in chosen:
+                    rewind(db, address, find_cursor(db, address, since_s))
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be written ({error}); nothing was changed") from error
     if not chosen:

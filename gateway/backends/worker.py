@@ -296,7 +296,7 @@ class DeliveryWorker:
             self._html_warning = (
                 "the backend responded with a web page (text/html) and a success status, which counts as delivery. "
                 "If that was a maintenance or login page, events are missing there: fix it, then run "
-                f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M}'"
+                f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M%z}'"
             )
             self._notify(BackendWarning(self._html_warning))
 

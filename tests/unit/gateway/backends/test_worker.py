@@ -18,6 +18,7 @@ import h11
 import pytest
 import trio
 
+from gateway.backends import progress
 from gateway.backends.cursors import rewind_cursors
 from gateway.backends.delivery import DEAD_LETTER_S_MAX, RETRY_S_MAX, DeliveryPolicy
 from gateway.backends.ledger_updater import SLICE_ENTRIES, LedgerUpdater, open_ledger_updater
@@ -356,9 +357,10 @@ async def test_batch_in_flight_does_not_advance_a_rewound_cursor(tmp_path):
 async def test_resend_since_covers_taps_delivered_after_a_backup(tmp_path, monkeypatch):
     async with open_rig(tmp_path, Shop()) as rig:
         for now_s in (1000.0, 5000.0):
-            monkeypatch.setattr("gateway.backends.cursors.time.time", lambda now_s=now_s: now_s)
+            monkeypatch.setattr(progress, "read_clocks", lambda now_s=now_s: progress.Clocks(now_s, "boot", now_s))
             await rig.worker.run_round()
-        for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
+        # The last shows that a later time does not take back an earlier resend.
+        for since_s, taps in ((5000.0, 0), (4000.0, SALES - 100), (900.0, SALES), (5000.0, SALES)):
             assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]
             assert await rig.worker.remaining() == taps
 
