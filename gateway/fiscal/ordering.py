@@ -5,7 +5,8 @@ therefore gives the same order however the logs arrived, and reveals missing ent
 because the fiscal API accepts records only in order.
 
 A listed head may belong to a control or telemetry log that never arrives. Receipt numbers are consecutive across
-restarts, so an unknown log is ignored if the numbering continues without a gap.
+restarts, so an unknown log is ignored if the numbering continues without a gap, or with the skip of a register
+that has lost entries.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import LOG_ID_BYTES, Entry, entry_id
 from mesh.core.kinds import Kind
 from mesh.entries.receipt_print import decode_print
-from mesh.entries.sale import NONCE_BYTES, SaleBody, decode_sale
+from mesh.entries.sale import NONCE_BYTES, RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, SaleBody, decode_sale
 from mesh.errors import PeerError
 
 
@@ -93,7 +94,8 @@ def order_sales(logs: Iterable[MoneyLog], abandoned: Collection[bytes] = (), las
         fresh = [(entry, sale) for entry, sale in log_sales if sale.nonce not in seen]
         numbers = [sale.number for _, sale in fresh if isinstance(sale, SaleBody)]
         preceding = numbers[0] - 1 if numbers else max((copy.number for _, copy in fresh), default=last_receipt + 1)
-        if preceding <= last_receipt:
+        has_skipped = preceding % RECEIPT_SKIP_BLOCK == 0 and preceding >= RECEIPT_SKIP_MIN
+        if preceding <= last_receipt or has_skipped:
             missing -= unknown
         missing -= set(abandoned)
         if missing and fresh:

@@ -17,6 +17,7 @@ from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, 
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce
+from mesh.device.history import RecoveredLogs
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
@@ -50,6 +51,7 @@ class OpenLogs:
         self.night: int | None = None
         """The night that each new genesis states."""
         self._money_flags = LogFlag(0)
+        self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
         self._signer = signer
@@ -68,6 +70,14 @@ class OpenLogs:
             self.finish(Lane.MONEY)
             self._prepared.clear()
 
+    def recover(self, recovered: RecoveredLogs) -> None:
+        """List the logs that peers have returned in each money genesis, so that further money entries follow them."""
+        if recovered.heads != self._recovered.heads:
+            if recovered.money_heads != self._recovered.money_heads:
+                self.finish(Lane.MONEY)
+            self._prepared.pop(Lane.MONEY, None)
+            self._recovered = recovered
+
     def prepare(self, slot: LogSlot, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
         """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
         if slot in self.heads:
@@ -77,6 +87,8 @@ class OpenLogs:
             # A genesis that lists an END entry marks a restart, but acknowledgements and heartbeats follow a close.
             heads = heads | {Lane.CONTROL: self._geneses[Lane.CONTROL]}
         known = [*self.earlier, *heads.values()]
+        if slot is Lane.MONEY:
+            known = self._recovered.merge_into(known)
         log_ids = [head.log_id for head in known]
         # Sign again if a log was opened since: two logs that do not name each other look like two machines.
         if slot not in self._prepared or self._prepared[slot][0] != log_ids:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final, TypeGuard
 
 # Indices into `mesh.core.chain.Fields`, which is a plain sequence for speed.
+LOG_ID: Final = 1
 SEQ: Final = 2
 TIME_MS: Final = 4
 KIND: Final = 5

@@ -62,6 +62,9 @@ class DiscountReason(IntEnum):
     SPILLED = 4
 
 
+RECEIPT_SKIP_MIN: Final = 100_000
+RECEIPT_SKIP_BLOCK: Final = 1000
+"""A register that has lost entries skips at least `RECEIPT_SKIP_MIN` receipt numbers, up to a multiple of this."""
 ON_SITE: Final = 0
 TAKEAWAY: Final = 1
 """Values of `Order.place`. Takeaway orders may have a different VAT rate."""
@@ -119,7 +122,7 @@ class Tender:
 @dataclass(frozen=True, slots=True)
 class SaleBody:
     number: int
-    """The receipt number, which is consecutive on each device, even across restarts."""
+    """The receipt number, which is consecutive on each device, even across restarts, unless entries were lost."""
     nonce: bytes
     order: Order
     tenders: tuple[Tender, ...]

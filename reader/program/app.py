@@ -37,6 +37,7 @@ from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
+from reader.register.recovery import open_recovery
 from reader.screen.command_parser import normalise_command
 from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
@@ -102,10 +103,13 @@ async def serve(
     attached = await open_equipment(device, lambda: venue.currency, send, equipment)
     attached.register.translate = screens.texts.translate
     app = _ReaderApp(program, radio, venue, journal, fiscal, attached, send)
+    recovery = await open_recovery(device, journal.receipt)
+    app.tap_loop.follow(recovery)
     with app.gc_pauses:
         async with trio.open_nursery() as nursery:
             await app.start_screens(nursery, screens)
             app.start_background_tasks(nursery)
+            nursery.start_soon(recovery.run, attached.register.drawer, app.displays.show_reply)
             nursery.start_soon(partial(app.tap_loop.run, receive, has_antenna=equipment.takes_wristbands))
             report_stale_orders(stale_orders, app.displays.show_rejection, device.alerts)
             _report_missing_seller(program)

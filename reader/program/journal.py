@@ -7,11 +7,12 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from mesh.core.kinds import Kind
+from mesh.entries.sale import decode_sale
 from mesh.shell.devices.device import Device
 from reader.orders.intent import OpenIntent, SalesState, decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.program.disk_check import DiskHealth
-from reader.register.own_sales import newest_first, restore_sales_state
+from reader.register.own_sales import restore_sales_state, scan_own_entries
 from reader.register.quota import SalesQuota
 from reader.tap.events import IntentDurable
 from reader.tap.ports import JournalTransaction
@@ -35,7 +36,8 @@ class DeviceJournal:
         with timed, self._device.pen() as writer:
             if transaction.entries:
                 writer.append_all(transaction.entries, also=transaction.write_intents)
-                self.receipt += sum(draft.kind == Kind.SALE for draft in transaction.entries)
+                sales = (decode_sale(draft.body) for draft in transaction.entries if draft.kind == Kind.SALE)
+                self.receipt = next((sale.number for sale in sales), self.receipt)
             else:
                 writer.write(transaction.write_intents)
 
@@ -46,13 +48,6 @@ class DeviceJournal:
 async def open_journal(device: Device) -> DeviceJournal:
     """Restore unfinished taps and the last sale from disk. Raises `BadIntent` if a stored intent is corrupt."""
     bodies, partial_order = split_intent_rows(await device.read_own(lambda store: store.intents()))
-    logs, sales_state = (
-        [device.node.frontier.logs[log_id] for log_id in device.own_logs],
-        SalesState(partial=partial_order),
-    )
-    if logs:  # Even without the reader role, a till sells for cash, bank cards and vouchers.
-        sales_state = await device.read_store(
-            logs[0].log_id, lambda store: restore_sales_state(newest_first(logs, store.read_entries), partial_order)
-        )
+    sales_state = await scan_own_entries(device, lambda entries: restore_sales_state(entries, partial_order))
     sales_state = replace(sales_state, approvals=device.views.approvals.own_outstanding())
     return DeviceJournal(device, decode_open_intents(bodies), sales_state)

@@ -27,6 +27,7 @@ from reader.chips.profile import Antenna, ChipIdentity, ChipLost, ChipProfile, C
 from reader.orders.intent import Basket, new_basket, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
+from reader.register.recovery import RegisterRecovery
 from reader.tap import events
 from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
 from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
@@ -34,6 +35,7 @@ from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
+from reader.tap.recovery import REFUND_CANCELLED
 from reader.tap.state import order_notice
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.terms import VenueTerms
@@ -90,6 +92,7 @@ class TapLoop:
         """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
         """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
+        self._recovery: RegisterRecovery | None = None
         self._antenna = trio.CapacityLimiter(1)
         self._handled_uid: bytes | None = None
         """The wristband to ignore while it stays on the reader. Cleared when there is new work for it."""
@@ -103,6 +106,14 @@ class TapLoop:
     def machine(self) -> TapState:
         return self._checkout.machine
 
+    def follow(self, recovery: RegisterRecovery) -> None:
+        """Number receipts and drop overtaken orders according to the entries that the register has lost."""
+        self._recovery, self._checkout.receipt_floor = recovery, recovery.receipt_floor
+
+    def _follow_history(self) -> None:
+        if self._recovery is not None and (returned := self._recovery.take_returned()) is not None:
+            self._checkout.on_history_changed(returned)
+
     async def run(self, commands: trio.MemoryReceiveChannel[Command], *, has_antenna: bool = True) -> None:
         """Process commands and taps until cancelled. Taps are still served after `commands` is closed.
 
@@ -113,6 +124,7 @@ class TapLoop:
             await self._run_effects(None)
             while True:
                 await self._drain_commands(commands)
+                self._follow_history()
                 self._checkout.tick()
                 if self._checkout.pending:
                     await self._run_effects(None)
@@ -132,6 +144,9 @@ class TapLoop:
             await self._handle_command(command)
 
     async def _handle_command(self, command: Command) -> None:
+        self._follow_history()
+        if self._checkout.pending:
+            await self._run_effects(None)
         match command:
             case NewOrder():
                 await self._arm(self._new_order(command), command.amends)
@@ -143,6 +158,8 @@ class TapLoop:
             case Pay(PaymentMethod.WRISTBAND):
                 self._handled_uid = self._paid_uid
                 await self._dispatch(command)
+            case RefundOrder(history_version=version) if self._recovery and not self._recovery.is_current(version):
+                await self._dispatch(events.InvalidCommand(REFUND_CANCELLED))
             case RefundOrder(order=order):
                 await self._arm(next_basket(order))
             case VoidLastSale(cashier=cashier):

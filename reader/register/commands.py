@@ -88,6 +88,7 @@ class Register:
 
         Raise `LocalError`, with nothing changed, if the command fails.
         """
+        await self.drawer.follow_history()
         match line.split():
             case ["sign", "in", *pin] | ["signin", *pin]:
                 cashier = await self.cashiers.sign_in(screen, "".join(pin))
@@ -193,8 +194,9 @@ class Register:
         return RegisterReply("receipt", text, panel, SHEET_S, fields)
 
     async def _refund(self, number: int, selection: str, cashier: int) -> RefundOrder:
-        sale, runtime = (await self._issuer.find_sale(number)).sale, self._device.surroundings
+        version = self._device.history.version
+        sale, runtime = (await self._issuer.find_refundable(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
         request = RefundRequest(receipt_id, selection, nonce, cashier, runtime.unix_ms(), self.currency())
-        return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)))
+        return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)), version)

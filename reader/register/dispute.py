@@ -132,7 +132,7 @@ def _existing_reimbursement(account: WristbandAccount, side: SpendBranch) -> Rei
 def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDraft:
     """Build the ABORT entry for an earlier reimbursement, which only its author may sign."""
     number, log_id = wristband_number(card), device.cards.log_ids()[existing.log]
-    if log_id not in device.own_logs:
+    if log_id not in device.history:
         raise CannotReimburse(
             _(
                 "{device} was told already that the other side is not the guest's. 'reissue {number}' moves the money; "

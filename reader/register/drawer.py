@@ -1,11 +1,11 @@
-"""The cash drawer and business day of a register, derived from the device's own signed log.
+"""The cash drawer and business day of a register, derived from the device's history.
 
 Taps continue while the day is being closed, so closing is optimistic: it retries if the log grew after it was read.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -24,7 +24,9 @@ from mesh.shell.devices.device import Device
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.storage.store import BatchStore
 from mesh.views.register.day import BusinessDay, business_days, days_of_shifts
+from mesh.views.register.replay import replay_days
 from mesh.views.sales.journal import Journal, fields_of, post_shifts
+from mesh.views.sales.log_order import RegisterLog
 from reader.display.notices import CONFIRM_SERVED
 from reader.orders.saved_order import REGISTER_KEY, split_intent_rows
 from reader.register.own_sales import scan_own_entries, take_supplement
@@ -40,6 +42,15 @@ class Drawer:
         self._device, self.state = device, state
         self._lock = trio.Lock()
         """Serialises changes of the state: the console and the pages give commands concurrently."""
+        self._followed_version: int | None = None
+
+    async def follow_history(self) -> None:
+        """Open or close the drawer according to the last float or count, if peers have returned lost entries."""
+        async with self._lock:
+            history = self._device.history
+            if history.recovered.money_entries and self._followed_version != (version := history.version):
+                self.state = replace(self.state, is_open=await scan_own_entries(self._device, _is_open))
+                self._followed_version = version
 
     async def record_sign_in(self, cashier: int, change: Callable[[SignIns], SignIns]) -> None:
         """Record the sign-in of a cashier, or a sign-out with `NO_CASHIER`, and apply it to the screens."""
@@ -69,29 +80,35 @@ class Drawer:
 
     async def day(self) -> BusinessDay:
         """Return the totals since the last close (the X report)."""
-        return await scan_own_entries(self._device, _current_day)
+        history = self._device.history
+        total = _replay_open_day if history.recovered.money_entries else _current_day
+        day = await scan_own_entries(self._device, total, after_gaps=False)
+        day.z = max(day.z, history.mark.z + 1)
+        return day
 
     async def closed_day(self, z: int | None) -> BusinessDay | None:
         """Return the totals of Z report number `z`, or of the latest for None; None if there is no such report."""
-        return await scan_own_entries(self._device, partial(_find_closed_day, z))
+        return await scan_own_entries(self._device, partial(_find_closed_day, z, self._device.history.money_logs()))
 
     async def close(self, counted_minor: int, cashier: int) -> BusinessDay:
         """Close the day with the counted cash and return its totals (the Z report)."""
         async with self._lock:
             while True:
                 head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
-                day = await self.day()
+                version, day = self._device.history.version, await self.day()
                 body = TillBody(TillAction.CLOSE, cashier, counted_minor, closing=day.closing)
-                if await self._device.with_pen(partial(self._close_if_unchanged, head, day, body)):
+                if await self._device.with_pen(partial(self._close_if_unchanged, head, version, day, body)):
                     break
             self.state = replace(self.state, is_open=False)
         day.drawer.counted_minor, day.closed_by = counted_minor, cashier
         day.closed_ms = self._device.surroundings.unix_ms()
         return day
 
-    def _close_if_unchanged(self, head: KnownHead | None, day: BusinessDay, body: TillBody, writer: LogWriter) -> bool:
+    def _close_if_unchanged(
+        self, head: KnownHead | None, version: int, day: BusinessDay, body: TillBody, writer: LogWriter
+    ) -> bool:
         """Check and close under one lock, so that no payment can come between."""
-        if writer.head(Lane.MONEY) != head:
+        if writer.head(Lane.MONEY) != head or self._device.history.version != version:
             return False
         writer.write(_refuse_during_order)
         if day.is_empty and not self.state.is_open:
@@ -144,12 +161,26 @@ def _current_day(entries: Iterator[Entry]) -> BusinessDay:
     return day
 
 
-def _find_closed_day(z: int | None, entries: Iterator[Entry]) -> BusinessDay | None:
-    """Replay the whole journal, as `tapmesh report` does: a day may reverse a tap of an earlier one."""
+def _is_open(entries: Iterator[Entry]) -> bool:
+    actions = (decode_till(entry.body).what for entry in entries if entry.kind == Kind.TILL)
+    return next((what for what in actions if what in {TillAction.FLOAT, TillAction.CLOSE}), None) is TillAction.FLOAT
+
+
+def _replay_open_day(entries: Iterator[Entry]) -> BusinessDay:
+    """Replay the whole journal: the last count may have been signed without entries that were lost at the time."""
     shifts = post_shifts(map(fields_of, reversed(list(entries))), Journal(deduplicate=True))
-    closed = {day.z: day for day, signed, _records in days_of_shifts(shifts) if signed is not None}
+    *_closed, (day, _signed, _records) = days_of_shifts(shifts)
+    return day
+
+
+def _find_closed_day(z: int | None, logs: Sequence[RegisterLog], entries: Iterator[Entry]) -> BusinessDay | None:
+    """Replay the whole journal, as `tapmesh report` does: a day may reverse a tap of an earlier one."""
+    days = replay_days(logs, map(fields_of, reversed(list(entries))), Journal(deduplicate=True))
+    closed = {day.z: day for day, signed, _records in days if signed is not None}
     return closed.get(max(closed, default=0) if z is None else z)
 
 
 async def load_drawer(device: Device) -> Drawer:
-    return Drawer(device, read_register_state(await device.read_own(lambda store: store.intents())))
+    drawer = Drawer(device, read_register_state(await device.read_own(lambda store: store.intents())))
+    await drawer.follow_history()
+    return drawer

@@ -1,22 +1,28 @@
-"""Read this register's own sales back from its money logs."""
+"""Read this register's own sales back from its history (:mod:`mesh.device.history`)."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import chain, pairwise
 from typing import Final, TypeVar
 
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
+from mesh.device.history import main_branches, returned_branches
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import decode_print
 from mesh.entries.sale import Order, SaleBody, decode_sale, open_amount_line
 from mesh.entries.supplement import decode_supplement
+from mesh.entries.table import validation_error
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.replication.frontier import LogState, Segment
+from mesh.errors import PeerError
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.replication.frontier import Branch, LogState, Segment
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
@@ -30,12 +36,43 @@ READ_BATCH_ENTRIES: Final = 200
 _Result = TypeVar("_Result")
 
 
-async def scan_own_entries(device: Device, work: Callable[[Iterator[Entry]], _Result]) -> _Result:
-    """Run `work` in a thread on the device's own money entries, newest first."""
-    logs = [device.node.frontier.logs[log_id] for log_id in device.own_logs]
-    if not logs:
-        return work(iter(()))
-    return await device.read_store(logs[0].log_id, lambda store: work(newest_first(logs, store.read_entries)))
+async def scan_own_entries(
+    device: Device, work: Callable[[Iterator[Entry]], _Result], *, after_gaps: bool = True
+) -> _Result:
+    """Run `work` in a thread on the money entries of the device's history, newest first.
+
+    `after_gaps` includes returned entries whose predecessors are still missing.
+    """
+    parts = [part for log in device.history.money_logs() for part in _parts(device, log, after_gaps=after_gaps)]
+
+    def entries(store_of: Callable[[bytes], BatchStore]) -> Iterator[Entry]:
+        for log, segment, is_returned in reversed(parts):
+            found = _read_backwards(log.log_id, segment, store_of(log.log_id).read_entries)
+            yield from filter(partial(_is_readable, device, log), found) if is_returned else found
+
+    return await device.read_history(lambda store_of: work(entries(store_of)))
+
+
+def _parts(device: Device, log: LogState, *, after_gaps: bool) -> Iterator[tuple[LogState, Segment, bool]]:
+    """Yield a log's segments in order, each with whether peers returned it. Those end where the log is untrusted."""
+    returned = returned_branches(log, is_in_own_store=log.log_id in device.own_logs)
+    if log.log_id in device.own_logs:
+        yield log, _segment(log.branches[0]), False
+    last_seq = device.node.untrusted_from.get(log.log_id, ENTRY_SEQ_MAX) - 1
+    for branch in sorted(returned, key=lambda branch: branch.from_seq):
+        if branch.attached or after_gaps:
+            yield log, Segment(branch.number, branch.from_seq, min(branch.head.seq, last_seq)), True
+
+
+def _is_readable(device: Device, log: LogState, entry: Entry) -> bool:
+    """Check a returned entry, which a copy of the key may have signed. Verifying a tap's records would be slow."""
+    if entry.kind != Kind.TAP:
+        return validation_error(entry, log.genesis, device.root) is None
+    try:
+        payment_of(decode_tap(entry.body))
+    except PeerError:
+        return False
+    return True
 
 
 async def read_carried_totals(device: Device) -> PerpetualTotals | None:
@@ -54,10 +91,18 @@ async def read_carried_totals(device: Device) -> PerpetualTotals | None:
 def newest_first(logs: Iterable[LogState], read: Callable[[bytes, Segment], list[bytes]]) -> Iterator[Entry]:
     """Yield the entries of the money logs among `logs`, backwards."""
     for log in reversed(money_logs(logs)):
-        branch = log.branches[0]
-        for last_seq in range(branch.head.seq, branch.from_seq - 1, -READ_BATCH_ENTRIES):
-            first_seq = max(branch.from_seq, last_seq - READ_BATCH_ENTRIES + 1)
-            yield from map(decode_entry, reversed(read(log.log_id, Segment(branch.number, first_seq, last_seq))))
+        for branch in reversed(main_branches(log)):
+            yield from _read_backwards(log.log_id, _segment(branch), read)
+
+
+def _segment(branch: Branch) -> Segment:
+    return Segment(branch.number, branch.from_seq, branch.head.seq)
+
+
+def _read_backwards(log_id: bytes, segment: Segment, read: Callable[[bytes, Segment], list[bytes]]) -> Iterator[Entry]:
+    for last_seq in range(segment.last_seq, segment.first_seq - 1, -READ_BATCH_ENTRIES):
+        first_seq = max(segment.first_seq, last_seq - READ_BATCH_ENTRIES + 1)
+        yield from map(decode_entry, reversed(read(log_id, Segment(segment.branch, first_seq, last_seq))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,22 +124,26 @@ class SaleHistory:
     taps: Mapping[bytes, TapBody]
 
 
-def find_sale(number: int, entries: Iterator[Entry]) -> RecordedSale | None:
-    """Find the sale with this receipt number, or the latest sale for 0, in money entries given newest first."""
-    prints: dict[bytes, int] = {}
-    for entry in entries:
+def find_sales(number: int, entries: Iterator[Entry], *, is_ascending: bool) -> list[RecordedSale]:
+    """Find the sales with this receipt number, or the latest sale for 0, in money entries given newest first.
+
+    Unless the numbers are known to ascend, there may be several: a restored register may sell before it has synced.
+    """
+    prints, found = Counter[bytes](), dict[bytes, RecordedSale]()
+    for entry, previous in pairwise(chain(entries, [None])):
+        assert entry is not None
         if entry.kind == Kind.PRINT:
             printed = decode_print(entry.body)
-            prints.setdefault(printed.sale, printed.copy + 1)
+            prints[printed.sale] = max(prints[printed.sale], printed.copy + 1)
         elif entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             if number in {0, sale.number}:
-                supplement = take_supplement(entry, entries)
+                supplement = take_supplement(entry, iter([previous] if previous else []))
                 rounding_minor = 0 if supplement is None else decode_supplement(supplement.body).rounding_minor
-                return RecordedSale(entry, sale, rounding_minor, prints.get(sale.nonce, 0))
-            if sale.number < number:
+                found[sale.nonce] = RecordedSale(entry, sale, rounding_minor, prints[sale.nonce])
+            if not number or (is_ascending and sale.number <= number):
                 break
-    return None
+    return list(found.values())
 
 
 def take_supplement(entry: Entry, earlier: Iterator[Entry]) -> Entry | None:

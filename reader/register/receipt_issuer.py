@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+import trio
+
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, has_flag
@@ -22,7 +24,7 @@ from mesh.views.config.seller import seller_lines
 from reader.orders.local_time import format_local_time
 from reader.register.drawer import RegisterError
 from reader.register.escpos import encode_receipt
-from reader.register.own_sales import RecordedSale, find_receipt_number, find_sale, scan_own_entries
+from reader.register.own_sales import RecordedSale, find_receipt_number, find_sales, scan_own_entries
 from reader.register.print_queue import PrintQueue, ReceiptJob
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
 
@@ -42,14 +44,46 @@ class ReceiptIssuer:
         self._device, self._currency, self._print_queue = device, currency, print_queue
 
     async def find_sale(self, number: int) -> RecordedSale:
-        """Return the sale with this receipt number, or the latest for 0. Raise `RegisterError` if there is none."""
-        found = await scan_own_entries(self._device, partial(find_sale, number))
-        if found is None and number:
+        """Return the latest sale with this receipt number, or of all for 0. Raise `RegisterError` if there is none."""
+        return (await self._find_sales(number))[0]
+
+    async def find_refundable(self, number: int) -> RecordedSale:
+        """Like :meth:`find_sale`, but refuse a sale that may be another guest's, or may have been refunded."""
+        receipt_id = self._device.certificate.receipt_id(number)
+        recorded, *others = await self._find_sales(number)
+        if others:
+            text = _(
+                "receipt {number} was issued twice, before and after this register was restored. Nothing was changed. "
+                "Check the guest's receipt, and use 'take out' for cash or 'refund' at a till"
+            )
+            raise RegisterError(text.format(number=receipt_id))
+        if self._may_lack_entries_about(recorded):
+            text = _(
+                "this register has lost entries, and cannot tell whether receipt {number} was refunded. Nothing was "
+                "changed. Connect it to the other devices. If the entries are lost for good, use 'take out' for cash "
+                "or 'refund' at a till"
+            )
+            raise RegisterError(text.format(number=receipt_id))
+        return recorded
+
+    async def _find_sales(self, number: int) -> list[RecordedSale]:
+        is_ascending = not self._device.history.recovered.money_entries
+        found = await scan_own_entries(self._device, partial(find_sales, number, is_ascending=is_ascending))
+        if found:
+            return found
+        if self._device.history.is_incomplete and number:
+            text = _("receipt {number} is not stored here, but this register has lost entries. Nothing was changed")
+        elif number:
             text = _("receipt {number} is not one of this register's. Nothing was changed")
-            raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
-        if found is None:
+        else:
             raise RegisterError(_("nothing was sold here yet. Nothing was changed"))
-        return found
+        raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
+
+    def _may_lack_entries_about(self, recorded: RecordedSale) -> bool:
+        """Return True if the sale precedes a loss of entries, some of which are missing or may be on their way."""
+        history = self._device.history
+        is_catching_up = self._device.node.backlog(trio.current_time()) is not None
+        return recorded.sale.number <= history.mark.skipped_to and (history.is_incomplete or is_catching_up)
 
     def product_name(self, sale: SaleBody, line: OrderLine) -> str:
         """Return the product's name in the sale's own price list; empty for a typed amount."""
@@ -103,6 +137,7 @@ class ReceiptIssuer:
         return encode_receipt(receipt.as_copy(body.copy))
 
     def _next_copy(self, recorded: RecordedSale) -> int:
-        """Earlier releases recorded no prints, so the original of a sale that they made may have been handed out."""
+        """Assume that the original was handed out if the sale is an earlier release's, or its prints may be lost."""
         genesis = self._device.node.frontier.logs[recorded.entry.log_id].genesis
-        return recorded.prints if has_flag(genesis, LogFlag.RECORDS_PRINTS) else max(recorded.prints, 1)
+        has_all_prints = has_flag(genesis, LogFlag.RECORDS_PRINTS) and not self._may_lack_entries_about(recorded)
+        return recorded.prints if has_all_prints else max(recorded.prints, 1)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
@@ -28,6 +29,8 @@ from reader.register.receipt import Translate
 from reader.register.receipt_issuer import letterhead
 from reader.register.reply import SHEET_S, RegisterReply, notice_reply
 from reader.register.report_paper import report_paper_rows
+
+_INCOMPLETE: Final = _("Entries are missing: totals may be too low.")
 
 
 class RegisterReports:
@@ -101,9 +104,12 @@ class RegisterReports:
         text, translated = (
             "\n".join(z_report_lines(day, heading, self._currency(), translate)) for translate in (str, self.translate)
         )
+        if is_incomplete := self._device.history.is_incomplete:
+            text, translated = f"{text}\n\n{_INCOMPLETE}", f"{translated}\n\n{self.translate(_INCOMPLETE)}"
         offers = () if self._print_queue is None else (_print_offer(day),)
         panel = Panel(Light.PLAIN, _title(day), offers=offers, sheet=translated)
-        return RegisterReply("report", text, panel, SHEET_S, {**z_report_fields(day, heading)})
+        warning = {"history_incomplete": True} if is_incomplete else {}
+        return RegisterReply("report", text, panel, SHEET_S, {**z_report_fields(day, heading), **warning})
 
 
 def _failure_reply(day: BusinessDay, sheet: str, problem: str) -> RegisterReply:

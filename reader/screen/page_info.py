@@ -62,7 +62,7 @@ class PageInfo:
         self._low_stock: dict[int, int] = {}
         self._sold_here: list[SaleBody] = []
         """This register's sales, newest first. Cached only if the bar has recorded deliveries."""
-        self._newest_entry_id = b""
+        self._newest_entry_id, self._history_version = b"", 0
         self._polled = trio.Event()
 
     def prices(self) -> tuple[Catalogue | None, tuple[int, ...]]:
@@ -111,6 +111,9 @@ class PageInfo:
         if not any(bar == folded_name(name) for bar, _ in delivered):
             self._low_stock = {}
             return
+
+        if self._history_version != (version := self._device.history.version):  # Earlier sales have returned.
+            self._history_version, self._newest_entry_id, self._sold_here = version, b"", []
 
         def find_low_stock(sales: Iterator[tuple[Entry, SaleBody]]) -> tuple[bytes, list[SaleBody], dict[int, int]]:
             newest, new = self._newest_entry_id, list[SaleBody]()

@@ -42,6 +42,7 @@ from reader.tap.events import TapNotice
 from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
+from reader.tap.recovery import ReturnedEntries, apply_returned_entries
 from reader.tap.state import order_notice
 from reader.tap.torn_credits import find_credit_of_replaced
 from reader.tap.venue_views import inspect_wristband
@@ -141,7 +142,9 @@ class Checkout:
         """`now_us` is a monotonic clock. `open_intents` and `sales` are restored from the device's store."""
         self._venue, self._identity, self._now_us, self._storage_obstacle = venue, identity, now_us, storage_obstacle
         self._key_id = key_id(identity.signer.public_key)
-        self._receipt = sales.receipt
+        self._receipt, self._restored_sale = sales.receipt, sales.last_sale
+        self.receipt_floor: Callable[[], int] = lambda: 0
+        """Returns a number that the next receipt must exceed, because those up to it may have been used."""
         self.machine, effects = start(open_intents, sales.last_sale, sales.partial, self.context())
         self.pending = deque(effects)
         self._approvals = OutstandingApprovals(sales.approvals)
@@ -206,6 +209,14 @@ class Checkout:
             operation = Operation.REFUND if request in self._card_refunds else None
             self.pending.append(events.Show(events.Amber(notice, operation=operation)))
 
+    def on_history_changed(self, returned: ReturnedEntries) -> None:
+        """Follow the loss or the return of this device's entries. Call this between taps."""
+        self.machine, effects = apply_returned_entries(self.machine, returned)
+        if self.machine.last_sale is self._restored_sale:  # It may have been refunded, or not be the last one.
+            self.machine = replace(self.machine, last_sale=None)
+        self.pending += effects
+        self._release_abandoned_approvals()
+
     def next_action(self) -> CheckoutAction:
         """Dequeue the next action. This may sign a record, so do not call it while holding the views' lock."""
         self._current_action = self._action_for(self.pending.popleft())
@@ -233,13 +244,12 @@ class Checkout:
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 self._approvals.on_committed(intent.tap_id)
-                after = intent.order_after
-                self._receipt += after is not None and after.is_settled
+                self._number_receipt(intent.order_after)
                 return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
             case events.RecordSale(order=order) | events.RefundInLedger(order=order):
-                self._receipt += order.is_settled
+                self._number_receipt(order)
                 return (
                     ledger_refund_transaction(order, effect.torn_voids, self._receipt)
                     if isinstance(effect, events.RefundInLedger)
@@ -257,6 +267,10 @@ class Checkout:
                 return JournalTransaction(self._check_drafts(effect), (), None)
             case _:
                 return effect
+
+    def _number_receipt(self, order: CheckoutOrder | None) -> None:
+        if order is not None and order.is_settled:
+            self._receipt = max(self._receipt, self.receipt_floor()) + 1
 
     def _check_drafts(self, effect: events.RequestOnlineCheck | events.ReleaseApproval) -> tuple[EntryDraft, ...]:
         approval = effect.approval

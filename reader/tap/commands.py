@@ -54,6 +54,8 @@ class RefundOrder:
     """Refund all or part of an earlier sale."""
 
     order: CheckoutOrder
+    history_version: int = 0
+    """The version of the register's history on which the order is based."""
 
 
 @dataclass(frozen=True, slots=True)

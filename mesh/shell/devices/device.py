@@ -36,6 +36,7 @@ from mesh.replication.frontier import Segment, entry_count
 from mesh.replication.node import Node
 from mesh.shell.devices import notices
 from mesh.shell.devices.checkpoints import Checkpointer
+from mesh.shell.devices.history import OwnHistory
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
@@ -60,6 +61,7 @@ from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
 
 _Result = TypeVar("_Result")
+_RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
 _OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, *MANAGER_CLAIM_KINDS})
 
 
@@ -94,8 +96,7 @@ class Device:
         checkpoint: CheckpointFile | None = None,
     ) -> None:
         checkpoint = checkpoint or CheckpointFile(identity.directory / CHECKPOINT_FILE, vfs=surroundings.vfs)
-        self.identity = identity
-        self.surroundings = surroundings
+        self.identity, self.surroundings = identity, surroundings
         self.own_logs: set[bytes] = set()
         self.views = DeviceViews(identity.root, own_logs=self.own_logs, tables=Tables(checkpoint))
         self.views.changing = threading.Lock()
@@ -136,9 +137,11 @@ class Device:
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
         self._reported_in_sync: set[int] = set()  # Links that were in sync, with only telemetry added since.
-        self._own_reader, self._own_limiter = own_reader, trio.CapacityLimiter(1)
-        self._logs = OwnLogs(identity, own, [], surroundings)
-        self._own_writers = trio.CapacityLimiter(1)
+        self._own_reader = own_reader
+        self._own_limiter, self._own_writers = trio.CapacityLimiter(1), trio.CapacityLimiter(1)
+        self.history = OwnHistory(identity, self.node.frontier.logs, self.own_logs)
+        """The logs that this device signed. `own_logs` has only those in own.db."""
+        self._logs = OwnLogs(identity, own, [], surroundings, self.history.note_committed)
         self.prover = Prover(
             self.views,
             read_taps=self._read_taps,
@@ -154,8 +157,7 @@ class Device:
         self._fork_writes_lock = trio.Lock()
         self._subscribers: list[trio.MemorySendChannel[notices.DeviceNotice]] = []
         self._nursery: trio.Nursery | None = None
-        self._timer_changed = trio.Event()
-        self._next_tick_at = -math.inf
+        self._timer_changed, self._next_tick_at = trio.Event(), -math.inf
 
     # -- Public interface ------------------------------------------------------------------------------------------
 
@@ -230,6 +232,17 @@ class Device:
         with explain_replica_damage(self.identity.directory / REPLICA_FILE):
             return await self.replica.read(work, hurry=hurry)
 
+    async def read_history(self, work: Callable[[Callable[[bytes], BatchStore]], _Result]) -> _Result:
+        """Like :meth:`read_store`, for all of :attr:`history`. `work` gets a function that finds a log's store."""
+        own_logs = frozenset(self.own_logs)
+        await self._flush_fork_writes()
+        if not self.history.recovered.money_entries:
+            with explain_own_damage(self.identity.directory / OWN_FILE):
+                return await self._read_own(lambda own: work(lambda log_id: own))
+        async with self._own_limiter:
+            own = self._own_reader
+            return await self.replica.read(lambda replica: work(lambda log_id: own if log_id in own_logs else replica))
+
     async def _read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
         return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
@@ -288,6 +301,7 @@ class Device:
                 self._on_accepted(effect)
             case events.Relabel(log_id, branch, into):
                 self._queue_write(log_id, lambda store: store.relabel(log_id, branch, into), 0)
+                self._note_received(log_id)
             case events.Attached(log_id, branch, parent):
                 self._queue_write(log_id, lambda store: store.attach(log_id, branch, parent), 0)
             case events.ReadBack():
@@ -346,6 +360,13 @@ class Device:
         self.prover.enqueue(self.fold(batch, accepted.genesis))
         self._coverage.add(batch, accepted.genesis)
         self.checkpoints.note_progress()
+        if not accepted.on_disk:
+            self._note_received(batch.log_id, batch)
+
+    def _note_received(self, log_id: bytes, batch: EntryBatch | None = None) -> None:
+        """Follow the device's own entries that peers return. Each may cost a new money log, within half the quota."""
+        if self.history.note_received(log_id, batch) and self.usage(Lane.MONEY).share < _RECOVERY_QUOTA_SHARE_MAX:
+            self._logs.recovered = self.history.recovered
 
     def _queue_write(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
         """Queue a write of received data: to own.db for this device's logs, otherwise to replica.db."""
@@ -435,6 +456,8 @@ class Device:
         self._stored_proofs = loaded.proofs
         self._changed_logs |= self.node.frontier.logs.keys() - self.own_logs
         self._logs.open.earlier.extend(loaded.own_heads)
+        self.history.load()
+        self._logs.recovered = self.history.recovered
         self.verifier.expect(loaded.unverified, arriving=False)
         return loaded.effects
 
@@ -487,10 +510,10 @@ async def open_device(
 
     Raises:
         LocalError: The device is not enrolled, or another process has it open.
-        StorageError: A store is damaged or inaccessible.
+        StorageError: A store is damaged or inaccessible, or own.db is another device's.
     """
     identity = load_identity(directory)
-    with open_device_files(directory, identity.root, surroundings) as files:
+    with open_device_files(identity, surroundings) as files:
 
         async def load(reason: str) -> tuple[Device, list[events.Effect]]:
             device = Device(identity, files.own, files.own_reader, files.replica, zone, surroundings, files.checkpoint)

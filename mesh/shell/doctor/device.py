@@ -29,6 +29,7 @@ from mesh.shell.service.program import clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
+from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.output import Json
 from mesh.version import VERSION
@@ -119,6 +120,8 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         try:
             with explain_damage(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
                 store.check()
+                if name == OWN_FILE and not isinstance(device.identity, TapmeshError):
+                    require_own_store(store, device.identity.certificate, device.identity.root)
                 entries, size = store.size()
         except StorageError as error:
             checks.append(from_error(name, error))

@@ -19,7 +19,7 @@ from mesh.errors import PeerError
 from mesh.replication.events import Effect
 from mesh.replication.node import Node
 from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
-from mesh.shell.storage.replay import LogReplay, ReplayableStore, plan_replays, require_all_logs
+from mesh.shell.storage.replay import LogReplay, ReplayableStore, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof, verify_proof
@@ -83,10 +83,15 @@ def load_stores(
         between_logs: Called whenever the node and the views agree, so that a checkpoint can be taken.
     """
     with explain_own_damage(own.path):
-        own_replays = plan_replays(own, coverage)
+        own_logs = own.logs()
+    with explain_replica_damage(replica.path):
+        replica_logs = replica.logs()
+    own_logs, replica_logs = drop_shorter_copies(own_logs, replica_logs)
+    with explain_own_damage(own.path):
+        own_replays = plan_replays(own, coverage, own_logs)
         effects = _load_revocations(device, own)
     with explain_replica_damage(replica.path):
-        replays = plan_replays(replica, coverage)
+        replays = plan_replays(replica, coverage, replica_logs)
         unverified = replica.unverified_entries()
     require_all_logs([*own_replays, *replays], coverage)
     device.own_logs.update(replay.log.log_id for replay in own_replays)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag
+from mesh.device.history import RecoveredLogs
 from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.device.writing import write_batches
 from mesh.shell.identity.keys import Identity
@@ -36,12 +37,21 @@ class OwnLogs:
     """The write side of own.db. All writes go through :meth:`writer`."""
 
     def __init__(
-        self, identity: Identity, store: BatchStore, earlier: Iterable[KnownHead], runtime: Runtime = SYSTEM_RUNTIME
+        self,
+        identity: Identity,
+        store: BatchStore,
+        earlier: Iterable[KnownHead],
+        runtime: Runtime = SYSTEM_RUNTIME,
+        on_money_committed: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
+        """`on_money_committed` runs in the writing thread."""
         self.open = OpenLogs(identity.certificate.der, identity.signer, earlier)
         self.store = store
         self.unpublished: deque[AppendResult] = deque()
         """Durable appends that views and peers have not seen yet, in order."""
+        self.recovered = RecoveredLogs()
+        """The logs that further money entries must follow. Set it without the lock."""
+        self._on_money_committed = on_money_committed
         self._runtime = runtime
         self._lock = threading.Lock()
 
@@ -49,6 +59,7 @@ class OwnLogs:
     def writer(self) -> Iterator[LogWriter]:
         """Lock own.db for the calling thread."""
         with timed_lock(self._lock, "store_us"):
+            self.open.recover(self.recovered)
             yield LogWriter(self)
 
     def prepare(self, lane: Lane) -> None:
@@ -65,6 +76,8 @@ class OwnLogs:
         self.open.committed(batches)
         appended = [AppendResult(batch.log_id, batch.last_seq, batch.tip_id, batch) for batch in batches.values()]
         self.unpublished += appended
+        if Lane.MONEY in batches:
+            self._on_money_committed(batches[Lane.MONEY])
         return appended
 
 

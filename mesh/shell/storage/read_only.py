@@ -19,7 +19,7 @@ from mesh.entries.fields import KIND
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.replication.frontier import Branch
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, read_certificate
-from mesh.shell.storage.store import BatchStore, Durability, StoredBatch, StoredLog
+from mesh.shell.storage.store import BatchStore, Durability, StoredBatch, StoredLog, forked_branches
 from mesh.views.membership.trust import TrustView
 
 STORE_FILES: Final = ("own.db", "replica.db")
@@ -51,7 +51,7 @@ class InspectedLog:
 
     @property
     def forks(self) -> list[Branch]:
-        return [branch for branch in self.branches if branch.attached and branch.parent is not None]
+        return forked_branches(self.branches)
 
 
 @dataclass(frozen=True, slots=True)

@@ -173,8 +173,18 @@ def _group_rows(rows: Iterable[StoredBatch]) -> Iterator[list[StoredBatch]]:
         yield group
 
 
-def plan_replays(store: ReplayableStore, coverage: Coverage) -> list[LogReplay]:
-    return [LogReplay(store, log, coverage.logs.get(log.log_id)) for log in store.logs()]
+def plan_replays(store: ReplayableStore, coverage: Coverage, logs: Iterable[StoredLog]) -> list[LogReplay]:
+    return [LogReplay(store, log, coverage.logs.get(log.log_id)) for log in logs]
+
+
+def drop_shorter_copies(
+    own: Sequence[StoredLog], replica: Sequence[StoredLog]
+) -> tuple[list[StoredLog], list[StoredLog]]:
+    """Keep each log in one store only. Files from different backups may both have it."""
+    replica_seq = {log.log_id: log.held_seq for log in replica}
+    kept = [log for log in own if log.held_seq >= replica_seq.get(log.log_id, -1)]
+    kept_ids = {log.log_id for log in kept}
+    return kept, [log for log in replica if log.log_id not in kept_ids]
 
 
 def require_all_logs(replays: Sequence[LogReplay], coverage: Coverage) -> None:

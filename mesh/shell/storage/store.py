@@ -61,6 +61,12 @@ class StoredLog:
         return max((branch.head.seq for branch in self.branches if branch.attached), default=-1)
 
 
+def forked_branches(branches: Sequence[Branch]) -> list[Branch]:
+    """Return the branches that overlap their parents. The returned end of a restored log only continues its parent."""
+    last_seqs: dict[int | None, int] = {branch.number: branch.head.seq for branch in branches}
+    return [branch for branch in branches if branch.attached and branch.from_seq <= last_seqs.get(branch.parent, -1)]
+
+
 @dataclass(frozen=True, slots=True)
 class StoredBatch:
     """A row: consecutive entries of a branch, encoded in `blob`."""

@@ -15,7 +15,7 @@ from mesh.errors import PeerError, StorageError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.replay import LogReplay
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, forked_branches
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.closes_only import fold_closes
 from mesh.views.night.provisional import Finality, WaitReason, find_finality
@@ -32,13 +32,17 @@ class _StoredExtents:
         self.views = DeviceViews(root)
         self._logs: dict[bytes, LogReplay] = {}
         for store in stores:
-            self._logs |= {log.log_id: LogReplay(store, log) for log in store.logs()}
+            self._logs |= {
+                log.log_id: LogReplay(store, log)
+                for log in store.logs()
+                if log.log_id not in self._logs or log.held_seq > self.held_seq(log.log_id)
+            }
             for _, body in store.statements() if store.path.name == OWN_FILE else ():
                 self.views.trust.revoke(parse_revocation(body, root))
         self._geneses = {log_id: parse_genesis(replay.log.genesis, root) for log_id, replay in self._logs.items()}
         fold_closes(self.views, self._geneses, self._batches, self.held_seq)
         for log_id, replay in self._logs.items():
-            for fork in (branch for branch in replay.log.branches if branch.attached and branch.parent is not None):
+            for fork in forked_branches(replay.log.branches):
                 self.views.trust.contest(log_id, fork.from_seq)
 
     def held_seq(self, log_id: bytes) -> int:

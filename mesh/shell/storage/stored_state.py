@@ -23,7 +23,7 @@ from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.node import Node
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
 from mesh.shell.storage.loading import replay_retained
-from mesh.shell.storage.replay import LogReplay, plan_replays, require_all_logs
+from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.views.device_views import DeviceViews
 from mesh.views.tables import Tables
@@ -46,7 +46,10 @@ class StoredState:
         self.last_ms: dict[bytes, int] = {}
         """The time of each log's newest entry."""
         coverage = Coverage(tables)
-        replays = {name: plan_replays(store, coverage) for name, store in stores.items()}
+        logs = {name: store.logs() for name, store in stores.items()}
+        if OWN_FILE in logs and REPLICA_FILE in logs:
+            logs[OWN_FILE], logs[REPLICA_FILE] = drop_shorter_copies(logs[OWN_FILE], logs[REPLICA_FILE])
+        replays = {name: plan_replays(store, coverage, logs[name]) for name, store in stores.items()}
         all_replays = [replay for of_store in replays.values() for replay in of_store]
         require_all_logs(all_replays, coverage)
         self.logs = len(all_replays)

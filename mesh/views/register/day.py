@@ -130,6 +130,8 @@ class BusinessDay:
     credits_minor: int = 0
     """Refunds to wristbands without a receipt."""
     card_top_ups_minor: int = 0
+    signed_after_restore: bool = False
+    """True if the Z report differs only because the register had lost entries (:mod:`mesh.views.register.replay`)."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
     """The state of :func:`add_entry`."""
 
@@ -190,19 +192,25 @@ class BusinessDay:
     def ties_out(self, signed: ClosingTotals | None) -> bool:
         """True unless the register signed other totals. Earlier releases expected sales before the float twice."""
         earlier = replace(self.closing, expected_minor=self.expected_minor + self.drawer.sales_before_float_minor)
-        return signed in {None, self.closing, earlier}
+        return self.signed_after_restore or signed in {None, self.closing, earlier}
 
 
 def days_of_shifts(
     shifts: Iterable[Sequence[JournalRecord]],
 ) -> Iterator[tuple[BusinessDay, ClosingTotals | None, Sequence[JournalRecord]]]:
-    """Yield the totals, the signed totals and the records of each of a register's shifts."""
-    day = BusinessDay()
+    """Yield the totals, the signed totals and the records of each of a register's shifts.
+
+    Running totals continue from the signed ones, which cover entries that are missing here. They continue from the
+    computed ones if those cover more, because the register had lost entries. Z numbers never go back.
+    """
+    day, last_z = BusinessDay(), 0
     for records in shifts:
         closing = add_records(day, records)
         yield day, closing, records
         if closing is not None:
-            day = day_after(closing, day.drawer.counted_minor or 0)
+            last_z = max(last_z, closing.z)
+            totals = max(closing, day.closing, key=attrgetter("absolute_minor"))
+            day = day_after(replace(totals, z=last_z), day.drawer.counted_minor or 0)
 
 
 def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:

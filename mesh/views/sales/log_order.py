@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import heapq
+from collections.abc import Iterable, Sequence
 from graphlib import TopologicalSorter
+from itertools import pairwise
 from typing import Protocol, TypeVar
 
 from mesh.core.chain import Genesis
@@ -23,19 +25,35 @@ class RegisterLog(Protocol):
 _Log = TypeVar("_Log", bound=RegisterLog)
 
 
-def money_logs(logs: Iterable[_Log]) -> list[_Log]:
+def money_logs(logs: Iterable[_Log], preferred: Sequence[bytes] = ()) -> list[_Log]:
     """Return one device's money logs, oldest first. Each process start that sold something has its own log.
 
-    A genesis lists the device's earlier logs, newest last, but at most `KNOWN_HEADS_MAX` of them. The length of that
-    list is therefore not enough, and the logs are first sorted topologically by their immediate predecessors.
+    A log follows those that its genesis lists. After a restore from a backup, some logs do not list each other. Those
+    with ids in `preferred` then come first. Without it, a later genesis that lists them all decides, or else the clock.
     """
     money = {log.log_id: log for log in logs if log.genesis.lane is Lane.MONEY}
-    predecessors = {
-        log_id: [next((head.log_id for head in reversed(log.genesis.known_heads) if head.log_id in money), log_id)]
-        for log_id, log in sorted(money.items())
+    by_age = sorted(money.values(), key=lambda log: (len(log.genesis.known_heads), log.genesis.time_ms, log.log_id))
+    if all(_lists(later, earlier) for earlier, later in pairwise(by_age)):
+        return by_age
+    earlier_logs = {
+        log_id: [head.log_id for head in log.genesis.known_heads if head.log_id in money]
+        for log_id, log in money.items()
     }
-    order = TopologicalSorter(
-        {log_id: set(previous) - {log_id} for log_id, previous in predecessors.items()}
-    ).static_order()
-    # If a predecessor is missing, the number of earlier logs still shows which of two logs is older.
-    return sorted((money[log_id] for log_id in order), key=lambda log: len(log.genesis.known_heads))
+    listed = preferred or next((ids for ids in earlier_logs.values() if len(ids) == len(money) - 1), ())
+    rank = {log_id: index for index, log_id in enumerate(listed)}
+    sorter = TopologicalSorter(earlier_logs)
+    sorter.prepare()
+    ready: list[tuple[int, int, int, bytes]] = []
+    ordered = []
+    while sorter.is_active():
+        for log_id in sorter.get_ready():
+            genesis = money[log_id].genesis
+            heapq.heappush(ready, (rank.get(log_id, len(rank)), genesis.time_ms, len(genesis.known_heads), log_id))
+        *_, log_id = heapq.heappop(ready)
+        ordered.append(money[log_id])
+        sorter.done(log_id)
+    return ordered
+
+
+def _lists(log: RegisterLog, other: RegisterLog) -> bool:
+    return any(head.log_id == other.log_id for head in reversed(log.genesis.known_heads))

@@ -122,3 +122,14 @@ def test_copy_is_ordered_among_the_sales_and_does_not_hide_a_missing_log():
     sell(third, 5)
     assert numbers(stored(first), stored(third)) == [1, 2]
     assert numbers(stored(first), stored(second), stored(third)) == [1, 2, 3, 4, 1, 5]
+
+
+def test_skip_after_a_restore_does_not_wait_for_logs_without_sales():
+    first, heartbeats = LogWriter(BAR), LogWriter(BAR, Lane.TELEMETRY)
+    sell(first, 1)
+    restored = LogWriter(BAR, number=1, known=[first, heartbeats])
+    sell(restored, 417_001)
+    later = LogWriter(BAR, number=2, known=[first, heartbeats, restored])
+    sell(later, 417_002)
+    assert numbers(stored(first), stored(restored), stored(later)) == [1, 417_001, 417_002]
+    assert numbers(stored(first), stored(later)) == [1]

@@ -1,0 +1,64 @@
+"""The transition for a register that finds that it has lost entries, or gets them back from its peers.
+
+Its store was restored to an earlier moment. An order or a torn tap that was open then may have been finished since, and
+a sale that looks refundable may have been refunded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, replace
+from typing import Final
+
+from mesh.messages import _
+from reader.orders.intent import Basket
+from reader.orders.saved_order import SavedOrder
+from reader.tap import events
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
+from reader.tap.state import TapState, Transition
+
+REFUND_CANCELLED: Final = _(
+    "this register's history has changed, so the refund was cancelled. Pay nothing out, and enter it again"
+)
+ALREADY_FINISHED: Final = _(
+    "the order that was open at the restart had been finished before this register was restored. Charge nothing, and "
+    "hand nothing back"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ReturnedEntries:
+    """The ids in the entries that peers have returned."""
+
+    sales: AbstractSet[bytes] = frozenset()
+    """By nonce."""
+    taps: AbstractSet[bytes] = frozenset()
+    aborted_taps: AbstractSet[bytes] = frozenset()
+
+    def finishes(self, saved: SavedOrder) -> bool:
+        order = saved.order
+        references = {payment.reference for payment in order.payments}
+        return not order.is_settled and (order.nonce in self.sales or not references.isdisjoint(self.aborted_taps))
+
+
+def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transition:
+    """Drop whatever the lost entries may have overtaken. Call this only between taps."""
+    torn = {intent.tap_id for intent in state.torn_intents}
+    finished = {tap_id for tap_id in torn if tap_id in returned.taps or tap_id in returned.aborted_taps}
+    effects: list[events.Effect] = [events.DropIntent(tap_id) for tap_id in sorted(finished)]
+    phase, saved = state.phase, state.partial
+    if isinstance(phase, Unfinished | ConfirmingServed) and phase.intent.tap_id in finished:
+        phase = Idle()
+    if saved is not None and returned.finishes(saved) and not isinstance(phase, AwaitingTerminal):
+        phase, saved = Idle() if isinstance(phase, Idle | Armed | ConfirmingCharge) else phase, None
+        effects.append(events.SaveOrder(None))
+    if effects:
+        effects.append(events.Show(events.CommandRejected(ALREADY_FINISHED, events.NO_PREVIOUS_ORDER)))
+    match phase:
+        case Armed(basket=basket) | Idle(unpaid=Basket() as basket) if basket.is_refund and saved is None:
+            phase = Idle()
+            effects.append(events.Show(events.CommandRejected(REFUND_CANCELLED, events.PreviousOrder(basket))))
+        case _:
+            pass
+    intents = tuple(opened for opened in state.open_intents if opened.intent.tap_id not in finished)
+    return replace(state, phase=phase, open_intents=intents, partial=saved), tuple(effects)

@@ -1,0 +1,143 @@
+"""A real device to which peers return its lost entries, in parts and in any order."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from mesh.core.chain import parse_genesis, validate_batch
+from mesh.core.currency import Currency
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.receipt_print import PrintBody
+from mesh.entries.sale import Order, SaleBody
+from mesh.replication.events import BatchImported
+from mesh.shell.devices.device import open_device
+from mesh.shell.storage.damage import StoreMissing
+from mesh.shell.storage.high_water import HIGH_WATER_FILE
+from mesh.shell.storage.ownership import ForeignStore
+from reader.program.journal import open_journal
+from reader.register.commands import Register
+from reader.register.drawer import RegisterError, load_drawer
+from reader.register.receipt_issuer import ReceiptIssuer
+from reader.register.recovery import open_recovery
+from tests.factory import LogWriter, Venue
+from tests.register_log import cash, line
+
+EUR = Currency("EUR", 2)
+
+
+def sale(number, amount=650):
+    order = Order(b"", 0, 0, 0, (line(amount, 2000),))
+    return SaleBody(number, number.to_bytes(16), order, (cash(amount),)).encode()
+
+
+class Bar:
+    def __init__(self, directory, venue=None):
+        self.enrolled = (venue or Venue()).device("Bar A", Role.READER)
+        self.directory = self.enrolled.write_directory(directory)
+
+    @asynccontextmanager
+    async def running(self):
+        async with open_device(self.directory) as self.device:
+            self.recovery = await open_recovery(self.device, (await open_journal(self.device)).receipt)
+            self.register = Register(self.device, await load_drawer(self.device), lambda: EUR, None)
+            yield
+
+    def lost_log(self, *sales, **options):
+        log = LogWriter(self.enrolled, **options)
+        for body in sales:
+            log.append(Kind.SALE, body)
+        return log
+
+    def receive(self, log, first_seq=0, last_seq=99):
+        batch = validate_batch(log.log_id, log.entries[first_seq : last_seq + 1])
+        self.device.post(BatchImported(parse_genesis(log.entries[0], self.device.root), batch))
+
+    async def refusal(self, command):
+        with pytest.raises(RegisterError) as refused:
+            await self.register.execute(command)
+        return str(refused.value)
+
+
+@pytest.fixture
+def bar(tmp_path):
+    return Bar(tmp_path / "bar")
+
+
+@pytest.mark.parametrize("missing", ["gap", "end of a log", "whole log"])
+async def test_earlier_receipts_are_refunded_only_once_all_known_entries_are_back(bar, missing):
+    first = bar.lost_log(sale(1))
+    second = bar.lost_log(sale(2), sale(3), sale(4), number=1, known=[first])
+    third = bar.lost_log(sale(5), number=2, known=[first, second])
+    async with bar.running():
+        bar.receive(first)
+        if missing != "whole log":
+            bar.receive(second, 0, 1)
+        bar.receive(*((second, 3) if missing == "gap" else (third,)))
+        assert "cannot tell whether receipt 1 was refunded" in await bar.refusal("back 1")
+        assert "have not come back" in bar.recovery.alerts()[0].text
+        floor = bar.recovery.receipt_floor()
+        await bar.device.append(Lane.MONEY, Kind.SALE, sale(floor + 1))
+        assert (await bar.register.execute(f"back {floor + 1}")).order.total_minor == -650
+        bar.receive(second)
+        bar.receive(third)
+        assert (await bar.register.execute("back 1")).order.total_minor == -650
+        assert (await bar.register.drawer.day()).receipts == 6
+        assert bar.recovery.receipt_floor() == floor, "one skip covers all of it"
+    async with bar.running():
+        assert (bar.recovery.receipt_floor(), bar.recovery.alerts()) == (floor, [])
+
+
+async def test_numbers_stay_above_an_earlier_skip_that_returns_late(bar):
+    first = bar.lost_log(sale(1))
+    async with bar.running():
+        bar.receive(first)
+        bar.receive(bar.lost_log(sale(5_000_001), number=1, known=[first]))
+        assert bar.recovery.receipt_floor() >= 5_100_000
+
+
+async def test_any_returned_log_shows_that_receipts_may_be_lost(bar):
+    async with bar.running():
+        bar.receive(LogWriter(bar.enrolled, Lane.TELEMETRY))
+        assert bar.recovery.receipt_floor() >= 100_000
+
+
+async def test_returned_prints_count_and_malformed_entries_do_not(bar):
+    log = bar.lost_log(sale(1), b"not a sale")
+    log.append(Kind.PRINT, PrintBody((1).to_bytes(16), 1, 1, 0).encode())
+    async with bar.running():
+        bar.receive(log)
+    async with bar.running():
+        assert (await ReceiptIssuer(bar.device, lambda: EUR, None).find_sale(1)).prints == 2
+
+
+@pytest.mark.parametrize("mark", [None, b"", b"\x00\x05garbage"])
+async def test_ordinary_restart_skips_nothing_whatever_happened_to_the_mark(bar, mark):
+    async with bar.running():
+        await bar.device.append(Lane.MONEY, Kind.SALE, sale(1))
+    if mark is not None:
+        (bar.directory / HIGH_WATER_FILE).write_bytes(mark)
+    async with bar.running():
+        assert (bar.recovery.receipt_floor(), bar.recovery.alerts()) == (0, [])
+
+
+async def test_missing_store_is_noticed_without_a_mark(bar):
+    async with bar.running():
+        await bar.device.append(Lane.MONEY, Kind.SALE, sale(1))
+    for name in ("own.db", HIGH_WATER_FILE):
+        (bar.directory / name).unlink()
+    with pytest.raises(StoreMissing):
+        async with bar.running():
+            pass
+    (bar.directory / "own.db.made").unlink()
+    async with bar.running():
+        assert bar.recovery.receipt_floor() >= 100_000
+
+
+async def test_store_from_another_venue_is_refused(bar, tmp_path):
+    other = Bar(tmp_path / "other", Venue("Last year"))
+    async with other.running():
+        await other.device.append(Lane.MONEY, Kind.SALE, sale(1))
+    (other.directory / "own.db").rename(bar.directory / "own.db")
+    with pytest.raises(ForeignStore, match="a device of another venue"):
+        async with bar.running():
+            pass
