@@ -61,6 +61,8 @@ def _shift_lines(shift: ShiftTotals, money: Callable[[int], str]) -> Iterator[st
     else:
         counted, difference = money(drawer.counted_minor or 0), money(day.difference_minor or 0)
         yield f"    Z {signed.z}: {expected}, counted {counted}, difference {difference}"
+        if day.signed_after_restore:
+            yield "      signed after a restore, without some earlier entries: these figures include them"
         if not day.ties_out(signed):
             yield (
                 f"      its entries here do not match its Z report, which expected {money(signed.expected_minor)}: "

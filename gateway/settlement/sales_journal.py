@@ -31,10 +31,11 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import posted_entries
 from mesh.views.night.scope import Scope
 from mesh.views.night.wristbands import TapReader, examine_wristbands
-from mesh.views.register.day import BusinessDay, days_of_shifts
+from mesh.views.register.day import BusinessDay
 from mesh.views.register.night_days import part_in_night
-from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
-from mesh.views.sales.log_order import money_logs
+from mesh.views.register.replay import replay_days
+from mesh.views.sales.journal import Journal, JournalRecord
+from mesh.views.sales.log_order import RegisterLog, money_logs, money_logs_by_id
 
 _POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT})
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
@@ -50,10 +51,12 @@ class RegisterShift(NamedTuple):
     """The open shift also has those of :meth:`Journal.unposted`, for all shifts."""
 
 
-def register_shifts(register: DeviceCertificate, entries: Iterable[Fields], scope: Scope) -> Iterator[RegisterShift]:
+def register_shifts(
+    register: DeviceCertificate, logs: Sequence[RegisterLog], entries: Iterable[Fields], scope: Scope
+) -> Iterator[RegisterShift]:
     """Post a register's entries, and yield the shifts that have records within `scope`."""
     journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
-    for day, signed, all_records in days_of_shifts(post_shifts(entries, journal)):
+    for day, signed, all_records in replay_days(logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)
         unposted = (
             [record for record in journal.unposted() if scope.night in {None, record.night}] if signed is None else []
@@ -74,8 +77,8 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
 
     for device in holdings.views.devices.all():
         if device.roles & SELLING:
-            log_ids = holdings.views.closes.money_logs(device.serial)
-            yield from register_shifts(device, chain.from_iterable(map(entries, log_ids)), scope)
+            logs = money_logs_by_id(holdings.views.closes.money_logs(device.serial), holdings.geneses)
+            yield from register_shifts(device, logs, chain.from_iterable(entries(log.log_id) for log in logs), scope)
 
 
 def _is_valid(fields: Fields, genesis: Genesis, holdings: Holdings) -> bool:
@@ -101,7 +104,7 @@ class SalesJournalReader:
                 registers[log.certificate.name, log.certificate.serial].append(log)
         for _, logs in sorted(registers.items()):
             pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
-            yield from register_shifts(logs[0].certificate, chain.from_iterable(pages), scope)
+            yield from register_shifts(logs[0].certificate, logs, chain.from_iterable(pages), scope)
 
     def _unposted_taps(self) -> defaultdict[int, set[bytes]]:
         """Return the id prefixes of the aborted, repeated and unfounded taps, by log number."""

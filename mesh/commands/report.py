@@ -173,6 +173,8 @@ def _register_lines(
         yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
     if journal.invalid:
         yield f"{journal.invalid} of its entries are invalid: its log forked, it was revoked, or they break a rule."
+    for z in (daily.day.z for daily in journal.days if daily.day.signed_after_restore):
+        yield f"Z {z} was signed after a restore, without some earlier entries. The figures here include them."
     if not journal.days:
         yield "nothing was sold yet" if scope.night is None else "no sales"
         return
@@ -291,6 +293,7 @@ def _print_json(journal: RegisterJournal, logs: RegisterJournals, scope: Scope, 
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
         fields |= {"fingerprint": journal.register.fingerprint, "receipt_series": journal.register.receipt_series}
         fields |= {"z": daily.day.z if daily.signed else None, "is_part": daily.is_part}
+        fields |= {"signed_after_restore": True} if daily.day.signed_after_restore else {}
         print_json({**fields, **integrity, **scope.fields(), **finality.fields()})
 
 

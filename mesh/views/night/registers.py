@@ -19,6 +19,7 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import NightIndex
+from mesh.views.sales.log_order import money_logs_by_id
 from mesh.views.sales.running_totals import Run, Totals, add_up, read_movements
 
 
@@ -52,7 +53,7 @@ def read_registers(
     """
     reader = _LogReader(holdings, unposted, index)
     return {
-        device.serial: [reader.read(log_id) for log_id in log_ids]
+        device.serial: [reader.read(log.log_id) for log in money_logs_by_id(log_ids, holdings.geneses)]
         for device in holdings.views.devices.all()
         if (log_ids := holdings.views.closes.money_logs(device.serial))
     }

@@ -25,11 +25,12 @@ from mesh.views.lists.staff import cashier_names
 from mesh.views.membership.trust import TrustView
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import WHOLE_EVENT, Scope
-from mesh.views.register.day import BusinessDay, days_of_shifts
+from mesh.views.register.day import BusinessDay
 from mesh.views.register.night_days import part_in_night
 from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
+from mesh.views.register.replay import replay_days
 from mesh.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
-from mesh.views.sales.journal import Journal, fields_of, post_shifts
+from mesh.views.sales.journal import Journal, fields_of
 from mesh.views.sales.log_order import money_logs
 from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
 
@@ -163,13 +164,13 @@ def _latest_totals(logs: Sequence[SourceLog], root: VenueRoot) -> PerpetualTotal
 
 def _reported_days(
     register: DeviceCertificate,
-    entries: Iterable[Fields],
+    entries: _TrustedEntries,
     name_of: ProductNameLookup,
     hour_of: Callable[[int], str],
     scope: Scope,
 ) -> Iterator[ReportedDay]:
     journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
-    for day, signed, all_records in days_of_shifts(post_shifts(entries, journal)):
+    for day, signed, all_records in replay_days(entries.logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)
         if records:
             hours = group_by_hour(records, hour_of)

@@ -29,5 +29,6 @@ def part_in_night(
     )
     add_records(earlier, [record for record in records if record.night < night or (has_count and record.night > night)])
     part = replace(day_after(earlier.closing, earlier.expected_minor), z=day.z)
+    part.signed_after_restore = day.signed_after_restore
     add_records(part, own)
     return part, own

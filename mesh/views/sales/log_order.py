@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from graphlib import TopologicalSorter
 from itertools import pairwise
-from typing import Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane
@@ -20,6 +20,11 @@ class RegisterLog(Protocol):
 
     @property
     def genesis(self) -> Genesis: ...
+
+
+class KnownLog(NamedTuple):
+    log_id: bytes
+    genesis: Genesis
 
 
 _Log = TypeVar("_Log", bound=RegisterLog)
@@ -53,6 +58,10 @@ def money_logs(logs: Iterable[_Log], preferred: Sequence[bytes] = ()) -> list[_L
         ordered.append(money[log_id])
         sorter.done(log_id)
     return ordered
+
+
+def money_logs_by_id(log_ids: Iterable[bytes], geneses: Mapping[bytes, Genesis]) -> list[KnownLog]:
+    return money_logs(KnownLog(log_id, geneses[log_id]) for log_id in log_ids)
 
 
 def _lists(log: RegisterLog, other: RegisterLog) -> bool:

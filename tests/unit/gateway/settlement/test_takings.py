@@ -95,6 +95,20 @@ def test_office_sees_expected_counted_and_difference_of_each_shift(office):
     assert expected in format_ledger(office.ledger, 0)
 
 
+@pytest.mark.parametrize("error_minor", [0, 1])
+def test_count_after_a_restore_is_checked_against_what_the_register_had(office, error_minor):
+    lost, restored = office.bar, RegisterLog(office.venue)
+    lost.sell([line(1800)], cash(1800))
+    # Its clock is behind after the restore, so only the later genesis tells which log came first.
+    restored.log, restored.number = LogWriter(lost.log.device, number=1, time_ms=1), 1
+    restored.sell([line(500)], cash(500))
+    signed = restored.days()[0].closing
+    restored.count(2300, replace(signed, total_minor=signed.total_minor + error_minor))
+    merged = LogWriter(lost.log.device, number=2, known=[lost.log, restored.log])
+    (shift,) = office.settle(restored.log, merged)["cash"][0]["shifts"]
+    assert (shift["expected_minor"], shift["difference_minor"], shift["ties_out"]) == (2300, 0, not error_minor)
+
+
 def test_shift_that_differs_from_its_z_report_is_flagged(office):
     office.bar.sell([line(500)], cash(500))
     office.bar.count(900, replace(office.bar.days()[0].closing, expected_minor=900))
