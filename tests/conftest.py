@@ -26,6 +26,9 @@ settings.load_profile("default")
 for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
     del os.environ[name]
 
+# No test's event becomes the default of the user, or of another test.
+os.environ["XDG_STATE_HOME"] = os.devnull
+
 
 def pytest_sessionstart() -> None:
     """Collect garbage less often while the test modules are imported."""

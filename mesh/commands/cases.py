@@ -20,13 +20,14 @@ from mesh.commands.cases_json import (
     recorded_fields,
     top_up_credit_fields,
 )
+from mesh.commands.default_venue import default_venue, is_venue, remember_venue
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import (
     Publication,
+    fetch_entries,
     network_options,
-    print_registry_update,
     publishing_advice,
     sync_with_devices,
 )
@@ -39,6 +40,7 @@ from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.cases import record_decision, record_top_up_credit
 from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
+from mesh.shell.system.lock import StoreInUse
 from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
@@ -48,7 +50,7 @@ _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one J
 
 def _source_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
-        click.option("--venue", type=DIRECTORY, help="Event directory, to read what the office holds."),
+        click.option("--venue", type=DIRECTORY, help="Event directory [default: the one here, or the one last used]."),
         click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
         click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False),
     ):
@@ -56,12 +58,28 @@ def _source_options(command: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-def _source_directory(place: Path | None, directory: Path | None, venue: Path | None) -> Path:
-    """Return the device directory to read. An event directory stands for its manager device."""
+def _source_directory(place: Path | None, directory: Path | None, venue: Path | None, **network: Any) -> Path:
+    """Return the device directory to read. An event directory stands for its manager device.
+
+    With `network` options, the office first syncs, unless its directory was given as a device's.
+    """
     if click.get_current_context().get_parameter_source("venue") is ParameterSource.COMMANDLINE:
-        directory = venue  # It takes precedence over a device directory from the environment.
-    chosen = resolve_device_directory(place, directory or venue)
+        directory = None  # It takes precedence over a device directory from the environment.
+    is_office = place is None and directory is None
+    chosen = resolve_device_directory(place, (venue or default_venue()) if is_office else directory)
+    if is_office and network and is_venue(chosen):
+        remember_venue(chosen)
+        _fetch_if_possible(chosen, **network)
     return chosen / MANAGER_DIRECTORY if (chosen / MANAGER_DIRECTORY).is_dir() else chosen
+
+
+def _fetch_if_possible(venue: Path, **network: Any) -> None:
+    try:
+        problem = None if fetch_entries(venue, **network).reached else "No device was reached"
+    except StoreInUse:
+        problem = "Another command is using the office"
+    if problem is not None:
+        click.echo(f"{problem}, so this may be out of date.", err=True)
 
 
 @click.group()
@@ -76,15 +94,15 @@ def cases() -> None:
 @cases.command("list")
 @_source_options
 @click.option("--open", "only_open", is_flag=True, help="Leave out resolved cases.")
+@network_options
 @_JSON
-def list_cases(
-    place: Path | None, directory: Path | None, venue: Path | None, *, only_open: bool, as_json: bool
-) -> None:
+def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
     """List the known double spends, open ones first.
 
-    Read-only. It works on any device and on the ledger, running or stopped.
+    It reads any device or the ledger, running or stopped. At the office, it first fetches new entries; to skip that,
+    pass the event directory as DIR. So do 'show' and 'history'.
     """
-    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
         found = [case for case in find_cases(source) if case.resolution is None or not only_open]
         document = cases_document(source, found)
     if as_json:
@@ -96,13 +114,14 @@ def list_cases(
 @cases.command()
 @click.argument("name", metavar="CASE")
 @_source_options
+@network_options
 @_JSON
-def show(name: str, place: Path | None, directory: Path | None, venue: Path | None, *, as_json: bool) -> None:
+def show(name: str, *, as_json: bool, **location: Any) -> None:
     """Show a case's branches side by side, with bars, times and the amount at risk.
 
     A wristband's number shows all of its cases. Times are by each reader's clock, in this machine's time zone.
     """
-    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
         document = cases_document(source, match_cases(name, find_cases(source)))
     if as_json:
         print_json(document)
@@ -113,10 +132,11 @@ def show(name: str, place: Path | None, directory: Path | None, venue: Path | No
 @cases.command()
 @click.argument("number", metavar="WRISTBAND")
 @_source_options
+@network_options
 @_JSON
-def history(number: str, place: Path | None, directory: Path | None, venue: Path | None, *, as_json: bool) -> None:
+def history(number: str, *, as_json: bool, **location: Any) -> None:
     """List the taps of any wristband, with the names that 'cases resolve --from' takes."""
-    with exit_on_error(), open_cases(_source_directory(place, directory, venue)) as source:
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
         document = history_document(source, select_wristband(source, number))
     if as_json:
         print_json(document)
@@ -219,7 +239,7 @@ def resolve(
         if last is not None and first is None:
             raise LocalError("--to needs --from. Nothing was changed")
         sync = partial(sync_with_devices, venue, **network, quiet=True)
-        publication = _fetch(sync)
+        publication = fetch_entries(venue, **network)
         recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
         if not as_json:
             echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
@@ -262,20 +282,13 @@ def credit_top_up(
     """
     with exit_on_error():
         sync = partial(sync_with_devices, venue, **network, quiet=True)
-        publication = _fetch(sync)
+        publication = fetch_entries(venue, **network)
         recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
         if not as_json:
             echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
         if publication.reached and recorded.is_new:
             publication = sync()
     _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
-
-
-def _fetch(sync: Callable[[], Publication]) -> Publication:
-    click.echo("Fetching new entries from the devices.", err=True)
-    publication = sync()
-    print_registry_update(publication.recovery)
-    return publication
 
 
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:

@@ -67,8 +67,8 @@ def history_lines(history: Fields) -> Iterator[str]:
     if history["cases"]:
         yield f"Cases: {', '.join(history['cases'])}. For details: tapmesh cases show {number}"
     yield "To credit purchases that were not the guest's, or a missing top-up, run at the office:"
-    yield f"  tapmesh cases resolve {number} credit --from TAP --venue DIR"
-    yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME --venue DIR"
+    yield f"  tapmesh cases resolve {number} credit --from TAP"
+    yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME"
 
 
 def _describe(tap: Fields, money: _Money) -> tuple[str, str, str, str]:
@@ -131,7 +131,7 @@ def _status_lines(case: Fields) -> Iterator[str]:
 def _clone_lines(case: Fields) -> Iterator[str]:
     yield "Ask the guest which branch is theirs. Then, at the office, run one of:"
     for action in ("unblock --keep BRANCH", "credit --keep BRANCH", "write-off"):
-        yield f"  tapmesh cases resolve {case['id']} {action} --venue DIR"
+        yield f"  tapmesh cases resolve {case['id']} {action}"
     yield f"If only part of a branch is the guest's, see: tapmesh cases history {case['wristband']}"
 
 
@@ -139,7 +139,7 @@ def _after_reissue_lines(case: Fields) -> Iterator[str]:
     yield "The old wristband was also used at a device that did not know of the reissue. The replacement still works."
     if case["at_risk_minor"]:
         yield f"To credit purchases that were not the guest's, see: tapmesh cases history {case['wristband']}"
-    yield f"To close the case without a credit: tapmesh cases resolve {case['id']} write-off --venue DIR"
+    yield f"To close the case without a credit, run at the office: tapmesh cases resolve {case['id']} write-off"
 
 
 def proof_lines(proof: Fields) -> Iterator[str]:

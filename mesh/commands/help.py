@@ -95,6 +95,8 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "night": (
         "tapmesh night show --dir ./gateway",
         "tapmesh night write-off 'Bar B' --venue ./event --reason 'fell into the lake'",
+        "tapmesh night close-for 'Bar C' --night 1 --venue ./event",
+        "tapmesh night end-event --night 2 --venue ./event",
         "tapmesh night close --dir ./gateway --out friday.zip",
         "tapmesh night verify friday.zip --root venue.pem",
     ),

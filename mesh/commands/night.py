@@ -27,7 +27,9 @@ WAIT_POLL_S: Final = 1.0
 _LAZY_COMMANDS: Final = {
     "close": "mesh.commands.night_archive:close",
     "verify": "mesh.commands.night_archive:verify",
-    "write-off": "mesh.commands.night_write_off:write_off",
+    "write-off": "mesh.commands.night_sign_off:write_off",
+    "close-for": "mesh.commands.night_sign_off:close_for",
+    "end-event": "mesh.commands.night_sign_off:end_event_command",
 }
 """Importing these would take a tenth of the time that `show` has."""
 

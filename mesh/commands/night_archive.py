@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
@@ -24,8 +24,10 @@ from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.views.night.assemble import night_report
+from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import find_nights
+from mesh.views.night.nights import current_night, find_nights
+from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import NightReport
 
 
@@ -33,13 +35,18 @@ from mesh.views.night.report import NightReport
 @click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
 @click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR.")
 @click.option("--out", type=FILE, help="File to create [default: night-N.zip, or night-N-incomplete.zip].")
-@click.option("--night", "number", type=click.IntRange(1), help="Number of the night [default: the next to close].")
+@click.option(
+    "--night", "number", type=click.IntRange(1), help="Number of the night [default: the first not archived]."
+)
 @click.option("--incomplete", is_flag=True, help="Archive the night although something is missing, and list that.")
 def close(place: Path | None, directory: Path | None, out: Path | None, number: int | None, incomplete: bool) -> None:
-    """Write one signed archive of the night, and tell the remaining readers to close.
+    """Write one signed archive of a night, which moves all readers on to the next.
 
     DIR belongs to a gateway, a manager or the settlement service, whose program may be running. The archive is a ZIP
     file with the report and all entries so far, but no keys. If missing entries arrive later, close the night again.
+
+    The settlement service keeps no record of its archives and cannot tell readers, so its default is the current
+    night. The corrections after the end of an event have the number that follows its last night.
 
     \b
     Examples:
@@ -54,9 +61,12 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         identity, live = load_identity(path), live_status(path)
         with open_holdings(path) as holdings:
             freeze_loaded_objects()
-            report = night_report(holdings, unix_ms(), live, number or _next_to_close(holdings))
-            out = out or Path(f"night-{report.night}{'' if report.is_complete else '-incomplete'}.zip")
-            with _listing_what_is_missing(), progress_bar("archiving") as on_progress:
+            nights = find_nights(holdings.views)
+            report = night_report(holdings, unix_ms(), live, number or _choose_night(holdings, nights))
+            night = nights[report.night - 1]
+            stem = "corrections" if night.is_corrections else f"night-{night.number}"
+            out = out or Path(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
+            with _listing_what_is_missing(path), progress_bar("archiving") as on_progress:
                 checked = write_archive(
                     out,
                     identity,
@@ -67,40 +77,54 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
                     live=live,
                     on_progress=on_progress,
                 )
-            echo_lines(_written_lines(out, checked))
+            echo_lines(_written_lines(out, checked, night))
             is_published = end_night(path, holdings, report)
-    if report.is_complete:
-        return
     if not is_published:
-        echo("The settlement service cannot tell readers to close. For that, close the night on a gateway.")
-    elif live is None:
-        echo("Readers that are still open will close when this device next connects to them.")
-    else:
-        echo("Readers that are still open close as soon as they hear of this.")
+        echo("The settlement service cannot tell readers of this. For that, also close the night on a gateway.")
+    elif not night.is_corrections:
+        echo(f"Readers that are still in night {night.number} close it and move on as soon as they hear of this.")
+        if live is None:
+            echo("They can hear of it only after this device has next synced: start it, or publish at the office.")
 
 
 @contextmanager
-def _listing_what_is_missing() -> Iterator[None]:
+def _listing_what_is_missing(directory: Path) -> Iterator[None]:
     try:
         yield
     except NightIncomplete as refusal:
-        for line in _missing_section(refusal.report):
+        report = refusal.report
+        show = Remedies((), (), report.observer.name, str(directory.absolute())).show(report.night)
+        for line in (*_missing_section(report), f"For the remedies, {show}"):
             click.echo(line, err=True)
         raise
 
 
-def _next_to_close(holdings: Holdings) -> int | None:
-    """Return the first night that has not been ended, or None for the current one."""
-    if not holdings.certificate.roles & NIGHT_ENDERS:  # Its closes end no night, so it would always choose the first.
-        return None
-    return next((night.number for night in find_nights(holdings.views) if not night.is_ended), None)
+def _choose_night(holdings: Holdings, nights: Sequence[Night]) -> int:
+    """Return the night to archive by default, and warn of any other that the operator may have meant."""
+    current = current_night(nights)
+    if holdings.certificate.roles & NIGHT_ENDERS:
+        chosen = next((night for night in nights if not night.is_ended), nights[-1])
+    else:  # Its archives end no night, so it would always choose the first.
+        chosen = current
+    notes = []
+    if chosen is not current:
+        notes.append(f"WARNING: archiving {_title(chosen)}, although 'tapmesh night' shows night {current.number}.")
+    others = (night for night in nights if night is not chosen and not night.is_ended)
+    notes += [f"To archive {_title(night)}, use --night {night.number}." for night in others]
+    for note in notes:
+        click.echo(note, err=True)
+    return chosen.number
 
 
-def _written_lines(path: Path, checked: CheckedArchive) -> Iterator[str]:
+def _title(night: Night) -> str:
+    return "the corrections" if night.is_corrections else f"night {night.number}"
+
+
+def _written_lines(path: Path, checked: CheckedArchive, night: Night) -> Iterator[str]:
     report = checked.report
     yield f"Wrote {path}: {_contents(checked)}, signed by {checked.signer.name}."
     if report.is_complete:
-        yield f"Night {report.night} is complete."
+        yield "All corrections so far are in." if night.is_corrections else f"Night {report.night} is complete."
     else:
         yield from _missing_section(report)
         yield f"When more has arrived, run this again with --night {report.night}."

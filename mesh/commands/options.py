@@ -4,6 +4,8 @@ from pathlib import Path
 
 import click
 
+from mesh.commands.default_venue import default_venue, remember_venue
+from mesh.commands.output import exit_on_error
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.system.files import require_absent
 
@@ -11,7 +13,20 @@ DIRECTORY = DeviceDirectory()
 EXISTING_DIRECTORY = click.Path(path_type=Path, file_okay=False, exists=True)
 FILE = click.Path(path_type=Path, dir_okay=False)
 
-venue_option = click.option("--venue", type=DIRECTORY, required=True, help="Event directory created by 'venue init'.")
+
+def _resolve_venue(context: click.Context, parameter: click.Parameter, venue: Path | None) -> Path | None:
+    if not context.resilient_parsing:
+        with exit_on_error():
+            remember_venue(venue := venue or default_venue())
+    return venue
+
+
+venue_option = click.option(
+    "--venue",
+    type=DIRECTORY,
+    callback=_resolve_venue,
+    help="Event directory created by 'venue init' [default: the one here, or else the one last used].",
+)
 dir_option = click.option("--dir", "directory", type=DIRECTORY, required=True, help="Device directory.")
 existing_dir_option = click.option(
     "--dir", "directory", type=EXISTING_DIRECTORY, required=True, help="Device directory."

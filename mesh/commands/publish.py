@@ -6,6 +6,7 @@ office that was restored from a backup recover the enrolments and revocations th
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -172,10 +173,24 @@ def try_publish(
         echo(publishing_advice(venue, if_unreached))
 
 
+def fetch_entries(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> Publication:
+    """Sync before a command that depends on the devices' entries. Prints only to standard error."""
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    click.echo("Fetching new entries from the devices.", err=True)
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns, quiet=True)
+    print_registry_update(publication.recovery)
+    return publication
+
+
+def office_command(venue: Path, *words: str) -> str:
+    """Return a command line for this event, quoted for a shell."""
+    return shlex.join(["tapmesh", *words, "--venue", str(venue)])
+
+
 def publishing_advice(venue: Path, problem: str) -> str:
     return (
-        f"{problem}. On the devices' network, run: tapmesh venue publish --venue {venue}. Or publish by file: "
-        f"tapmesh venue starter --venue {venue} --out news.starter"
+        f"{problem}. On the devices' network, run: {office_command(venue, 'venue', 'publish')}\n"
+        f"Or publish by file: {office_command(venue, 'venue', 'starter')} --out news.starter"
     )
 
 

@@ -20,7 +20,7 @@ import trio
 from mesh.commands.device import describe_device
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import print_registry_update, sync_registry
+from mesh.commands.publish import office_command, print_registry_update, sync_registry
 from mesh.commands.revoke_text import preview_lines, timeline_lines
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
@@ -36,6 +36,7 @@ from mesh.shell.office.revoke import (
     retire,
     revoke,
     rotate_bundle_key,
+    sign_retirements,
 )
 from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.system.files import require_absent, write_new_file
@@ -135,7 +136,7 @@ def revoke_command(
     _print_revocation(result)
     if out is not None:
         echo(f"Written to {out}: import it on any device with 'tapmesh device load', and it spreads from there.")
-    echo(f"Not published yet. Run: tapmesh venue publish --venue {venue}")
+    echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
 
 
 @click.command("retire")
@@ -146,7 +147,7 @@ def retire_command(name: str, venue: Path) -> None:
 
     Use this only if you still have the device's disk. Its taps and wristband records stay valid, so lost sales can be
     reconstructed from wristbands. If anyone else may have the disk, use 'tapmesh venue revoke', which also frees the
-    name.
+    name. The other devices learn of the retirement from 'tapmesh venue publish'.
 
     \b
     Example:
@@ -155,14 +156,17 @@ def retire_command(name: str, venue: Path) -> None:
     with exit_on_error():
         sync_registry(venue)
         certificate, is_new = retire(venue, name)
+        trio.run(sign_retirements, venue)
     echo(
         f"{'Retired' if is_new else 'Already retired'}: {describe_device(certificate)}. Its name can be reused; its "
         "join code is void."
     )
-    echo(f"Next: tapmesh venue enrol --from readers.csv --venue {venue}, with {certificate.name!r} still on the list.")
+    command, fingerprint = partial(office_command, venue), certificate.fingerprint
+    echo(f"Not published yet. Run: {command('venue', 'publish')}")
     if certificate.roles & SELLING:
-        echo(f"If it has not closed its night: tapmesh night write-off '{certificate.fingerprint}' --venue {venue}")
-    echo(f"If the old device reappears, revoke it by fingerprint: tapmesh venue revoke '{certificate.fingerprint}'.")
+        echo(f"Nights wait for it until it is written off. Run: {command('night', 'write-off', fingerprint)}")
+    echo(f"For a replacement's join code, keep {certificate.name!r} on your device list and enrol that list again.")
+    echo(f"If the old device reappears, run: {command('venue', 'revoke', fingerprint)}")
 
 
 @click.command("rotate-bundle-key")

@@ -10,13 +10,14 @@ import click
 import trio
 
 from mesh.commands.approvals import approvals_command, release_command
+from mesh.commands.default_venue import remember_venue
 from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_list, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
+from mesh.commands.publish import moved, office_command, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.seller import describe_seller, seller_changes, seller_options
 from mesh.commands.vouchers import vouchers
@@ -120,6 +121,7 @@ def init(
         )
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
         config = read_config(directory)
+    remember_venue(directory)
     echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
@@ -321,7 +323,7 @@ def edit(  # noqa: PLR0913  (one for each option)
         config = trio.run(partial(edit_document, venue, change))
     _print_configuration(config)
     if allow_ntag or newest_rules or change != ConfigEdit():
-        echo(f"Not published yet. Run: tapmesh venue publish --venue {venue}")
+        echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
 
 
 @venue.command()

@@ -14,6 +14,7 @@ from typing import Any, Final
 import trio
 
 from mesh.errors import TapmeshError
+from mesh.shell.service.settings import STATE_VARIABLE
 
 WAIT_S_MAX: Final = 30.0
 """Timeout for any expected event, generous enough for a busy machine."""
@@ -179,8 +180,9 @@ def command_line(*arguments: str, module: str = "mesh") -> list[str]:
 
 async def run(*arguments: str) -> str:
     """Run a tapmesh command to completion and return its output, or raise :class:`DemoFailed` with its error."""
+    environment = {**os.environ, STATE_VARIABLE: os.devnull}  # The demo's event must not become the user's default.
     result = await trio.run_process(
-        command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=dict(os.environ)
+        command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=environment
     )
     if result.returncode != 0:
         stderr = result.stderr.decode("utf-8", "replace").strip()

@@ -56,8 +56,8 @@ class NotArchived(LocalError):
 class NightIncomplete(NotArchived):
     def __init__(self, report: NightReport) -> None:
         super().__init__(
-            f"night {report.night} is not complete, so nothing was written. 'tapmesh night' says what to do. To "
-            "archive the night as it is, add --incomplete"
+            f"night {report.night} is not complete, so nothing was written. To archive the night as it is, add "
+            "--incomplete"
         )
         self.report = report
 

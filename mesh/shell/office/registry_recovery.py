@@ -5,6 +5,7 @@ and the registry lacks can therefore be added to it:
 
 * A recovered certificate makes the device revocable, reserves its name and marks its join code as used.
 * A recovered revocation reserves its statement number and releases the device's name.
+* A recovered retirement releases the device's name too.
 
 A restored authority (mesh.shell.office.restore_detection) enrols no device until its manager has synced with a peer.
 All unused join codes are then voided, because a device may have used one and never synced. Alternatively, the operator
@@ -58,6 +59,9 @@ def recover_registry(venue: Path, device: Device, *, has_synced: bool = False) -
     devices = tuple(certificate for certificate in device.devices.all() if certificate.serial not in issued)
     for certificate in devices:
         authority.adopt(certificate)
+    for holder in authority.active_devices():
+        if device.views.closes.is_retired(holder.serial):
+            open_office(venue).free_name(holder)
     recovery = RegistryRecovery(
         devices, _recover_revocations(venue, authority, device), name_clashes=_find_name_clashes(authority, devices)
     )

@@ -15,7 +15,8 @@ then rotates the bundle key. Rules:
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -42,7 +43,9 @@ from mesh.shell.office.device_history import read_history
 from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.shell.office.restore_detection import was_copied
+from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.office.venue import NotIssued
+from mesh.shell.system.lock import StoreInUse
 from mesh.views.config.document import VenueConfig
 from mesh.views.cutoff.effect import CutoffEffect, preview_cutoff
 from mesh.views.cutoff.history import DeviceHistory
@@ -69,9 +72,11 @@ __all__ = [
     "preview_revocation",
     "read_device_record",
     "resolve_device",
+    "resolve_devices",
     "retire",
     "revoke",
     "rotate_bundle_key",
+    "sign_retirements",
 ]
 
 _GAP_MAX: Final = 1 << 16
@@ -254,6 +259,20 @@ def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
     if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
         raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
     return certificate, open_office(venue).free_name(certificate)
+
+
+async def sign_retirements(venue: Path) -> None:
+    """Record retirements in the manager's log. If another process has that open, the next publication does it."""
+    with suppress(StoreInUse):
+        async with open_manager(venue) as device:
+            await record_retirements(device, open_authority(venue / AUTHORITY_DIRECTORY))
+
+
+def resolve_devices(authority: Authority, venue: Path, queries: Iterable[str]) -> list[DeviceCertificate]:
+    """Find every certificate of these devices. A reused name is ambiguous, so that no replacement is hit in error."""
+    wanted = [resolve_device(authority, venue, query, CutoffPreset.HELD).fingerprint for query in queries]
+    issued = authority.issued()
+    return [one for fingerprint in dict.fromkeys(wanted) for one in issued if one.fingerprint == fingerprint]
 
 
 def resolve_device(authority: Authority, venue: Path, query: str, request: CutoffRequest) -> DeviceCertificate:

@@ -31,6 +31,7 @@ from mesh.shell.office.authority import (
     open_authority,
     open_manager,
 )
+from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent
 from mesh.views.config.automerge_document import (
@@ -132,14 +133,15 @@ async def _build_response(venue: Path, authority: Authority, certificate: Device
 
 
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
-    """Publish pending certificates and keys, and return the encoded batches of a current bootstrap bundle."""
-    manager = venue / MANAGER_DIRECTORY
-    issued = open_authority(venue / AUTHORITY_DIRECTORY).issued()
+    """Publish pending certificates, retirements and keys, and return the encoded batches of a bootstrap bundle."""
+    manager, authority = venue / MANAGER_DIRECTORY, open_authority(venue / AUTHORITY_DIRECTORY)
+    issued = authority.issued()
     async with open_device(manager) as device:
         known = {certificate.serial for certificate in device.devices.all()}
         for certificate in issued:
             if certificate.serial not in known:
                 await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
+        await record_retirements(device, authority)
         await distribute_missing_keys(device)
     return export_bootstrap(load_identity(manager))
 

@@ -35,6 +35,8 @@ MACHINE_FILE: Final = Path("/etc/tapmesh/device.toml")
 MACHINE_FILE_VARIABLE: Final = "TAPMESH_SETTINGS"
 DIRECTORY_VARIABLE: Final = "TAPMESH_DIR"
 VENUE_VARIABLE: Final = "TAPMESH_VENUE"
+STATE_VARIABLE: Final = "XDG_STATE_HOME"
+"""Locates the file that names the event directory last used."""
 
 SettingValue: TypeAlias = "str | bool | list[str]"
 _FALSE_WORDS: Final = frozenset({"0", "false", "f", "no", "n", "off"})

@@ -144,7 +144,7 @@ def _open_bars(bars: StatusDocument) -> Iterator[str]:
         yield f"AN OLDER VERSION RUNS AT {truncate(name, _NAME_CHARS)}: its rules differ; update it"
     unlinked = [bar for bar in bars["named"] if not bar["linked"]]
     if unlinked:
-        yield "not closed and not linked here; what they sold since may be on them only:"
+        yield "bars without a connection or a clean stop; their newest sales may not be synced:"
     for bar in unlinked[:_BARS_SHOWN]:
         heard = "never heard of" if bar["silent_s"] is None else f"last heard of {format_duration(bar['silent_s'])} ago"
         state = {True: ": running", False: ": SILENT", None: ""}[bar.get("active")]  # Older programs do not report it.

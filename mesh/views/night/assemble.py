@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from mesh.core.currency import Currency
+from mesh.entries.night_mark import SignOffType
 from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.bars import BarDescription, unsettled_problems
 from mesh.views.night.cases import cases_section
@@ -54,11 +55,11 @@ def night_report(
     active = {serial for serial, evidence in presence.devices.items() if evidence.is_active}
     nights = inferred_nights(views, active) if views.closes.is_inferred else find_nights(views)
     number = (current_night(nights) if night is None else select_night(nights, night)).number
-    cases, case_problems = cases_section(holdings, wording)
+    remedies = _remedies(holdings, local)
+    cases, case_problems = cases_section(holdings, wording, remedies)
     money = money_section(holdings, nights, number, cases, wording, night_only=night_only)
     measured = measure_nights(holdings, nights, active, money.doubted)
     verdict = Verdict(measured[number - 1], measured[: number - 1], measured[number:] if night is None else ())
-    remedies = Remedies(views.devices.all())
     described = [
         BarDescription(number, one, presence.devices[serial], money.devices[serial], wording, remedies)
         for one in verdict.progress.devices
@@ -110,6 +111,13 @@ def night_report(
         scope=scope_kind(nights[number - 1]) if night_only else ScopeKind.EVENT,
         nights=money.nights,
     )
+
+
+def _remedies(holdings: Holdings, local: LocalState | None) -> Remedies:
+    views = holdings.views
+    retired = (entry.body.serial for entry in views.closes.sign_offs() if entry.body.type is SignOffType.RETIRED)
+    former = {*retired, *views.trust.revocations.serials()}
+    return Remedies(views.devices.all(), former, holdings.certificate.name, "" if local is None else local.directory)
 
 
 def _worst_first(problem: Problem) -> tuple[bool, int, str]:

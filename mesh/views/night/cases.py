@@ -11,6 +11,7 @@ from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import Transaction
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import Case, CaseTap, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.account import WristbandAccount
@@ -68,10 +69,13 @@ class HeldCases:
         yield from (entry for entry in self._proven() if (entry.log_id, entry.seq) == (log_id, seq))
 
 
-def cases_section(holdings: Holdings, wording: Wording) -> tuple[tuple[Case, ...], list[Problem]]:
+def cases_section(
+    holdings: Holdings, wording: Wording, remedies: Remedies | None = None
+) -> tuple[tuple[Case, ...], list[Problem]]:
     """Return all cases, the open ones first, and their problems."""
     cases = find_cases(HeldCases(holdings))
-    return tuple(map(_summarise, cases)), [_problem(case, wording) for case in cases if _needs_decision(case)]
+    problems = [_problem(case, wording, remedies or Remedies(())) for case in cases if _needs_decision(case)]
+    return tuple(map(_summarise, cases)), problems
 
 
 def _needs_decision(case: DoubleSpendCase) -> bool:
@@ -90,7 +94,7 @@ def _summarise(case: DoubleSpendCase) -> Case:
     return Case(case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps, case.risk.lost_minor)
 
 
-def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
+def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Problem:
     number, at_risk_minor = wristband_number(case.card), case.at_risk_minor
     first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
     places = f"{first} and {len(others)} other bars" if len(others) > 1 else " and ".join((first, *others))
@@ -99,8 +103,6 @@ def _problem(case: DoubleSpendCase, wording: Wording) -> Problem:
     if case.is_use_after_reissue:
         bar = next(branch.taps[0].device for branch in case.branches if not branch.is_reissue)
         text = f"Wristband {number} was replaced, but also used at {bar}: {case.risk.describe(wording.money)}."
-    command = f"'tapmesh cases show {number}'"
-    remedy = f"See {command}, and resolve it at the office."
-    if not case.is_replaced:
-        remedy = f"Send the guest to a till, or see {command} and resolve it at the office."
+    step = "Resolve it at the office" if case.is_replaced else "Send the guest to a till, or resolve it at the office"
+    remedy = f"{step}. For details, {remedies.show_case(number)}"
     return Problem("open_case", Severity.WARNING, number, text, remedy, at_risk_minor)

@@ -4,16 +4,24 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import folded_name, plain_name
 
 
 class Remedies:
-    """Each command ends its sentence, so that it can be copied. `devices` are all that the observer knows."""
+    """Each command ends its sentence, so that it can be copied.
 
-    def __init__(self, devices: Iterable[DeviceCertificate]) -> None:
-        self._names = Counter(device.name.casefold() for device in devices)
+    `devices` are all that the observer knows, and `former` has the serials of the retired and revoked ones. `observer`
+    and `directory` are its name and its absolute path. An archive has no directory.
+    """
+
+    def __init__(
+        self, devices: Iterable[DeviceCertificate], former: Container[int] = (), observer: str = "", directory: str = ""
+    ) -> None:
+        self._names = Counter(folded_name(device.name) for device in devices)
+        self._former, self._observer, self._directory = former, observer, directory
 
     def label(self, device: DeviceCertificate) -> str:
         """Return a device's name, with its fingerprint if another has the same."""
@@ -33,13 +41,25 @@ class Remedies:
         return _at_office("venue", "publish")
 
     def show(self, night: int) -> str:
-        return f"run here: {shlex.join(['tapmesh', 'night', *_night_option(night)])}"
+        return self._at_observer("night", *_night_option(night)) or f"read the report of night {night}"
+
+    def show_case(self, wristband: str) -> str:
+        return self._at_observer("cases", "show", wristband) or _at_office("cases", "show", wristband)
+
+    def _at_observer(self, *words: str) -> str:
+        """The observer is named, because a dashboard is read on other machines."""
+        command = shlex.join(["tapmesh", *words, "--dir", self._directory])
+        return f"run on {self._observer}: {command}" if self._directory else ""
 
     def _argument(self, device: DeviceCertificate) -> str:
-        return device.fingerprint if self._is_ambiguous(device) else device.name
+        """Return the fingerprint if a replacement may have taken the name, or if that would not survive copying."""
+        name = device.name
+        is_plain = not name.startswith("-") and name == " ".join(plain_name(name).split())
+        is_unique = not self._is_ambiguous(device) and device.serial not in self._former
+        return name if is_plain and is_unique else device.fingerprint
 
     def _is_ambiguous(self, device: DeviceCertificate) -> bool:
-        return self._names[device.name.casefold()] > 1
+        return self._names[folded_name(device.name)] > 1
 
 
 def _night_option(night: int | None) -> tuple[str, ...]:

@@ -122,7 +122,19 @@ async def test_statement_number_of_the_lost_office_is_not_signed_again(event):
         assert device.trust.revocations.holding(bar.serial) == (unsynced.statement,)
 
 
-async def test_ambiguous_recovered_name_is_refused(event):
+async def test_recovered_retirement_frees_the_name_for_the_replacement(event):
+    event.back_up()
+    await event.enrol("Bar A")
+    retire(event.lost, "Bar A")
+    second = await event.enrol("Bar A")
+    await event.sync()
+    assert not (await recover_from_manager(event.office)).name_clashes
+    assert (await revoke(event.office, "Bar A", None)).device == second
+
+
+async def test_ambiguous_recovered_name_is_refused(event, monkeypatch):
+    """Earlier releases recorded a retirement only in the registry."""
+    monkeypatch.setattr("mesh.shell.office.venue.record_retirements", lambda *_: trio.lowlevel.checkpoint())
     event.back_up()
     first = await event.enrol("Bar A")
     retire(event.lost, "Bar A")

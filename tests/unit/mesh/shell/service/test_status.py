@@ -337,7 +337,7 @@ def test_unclosed_bars_are_listed_with_their_last_contact():
     lines = format_status({**NIGHT, "open": {"bars": 7, "named": named, "run_twice": ["Bar 5"]}})
     at = lines.index("TWO MACHINES RUN AS Bar 5: stop the copy, and keep both directories")
     assert lines[at + 1 : at + 8] == [
-        "not closed and not linked here; what they sold since may be on them only:",
+        "bars without a connection or a clean stop; their newest sales may not be synced:",
         "  Bar 0, never heard of",
         "  Bar 1, last heard of 01:02:05 ago",
         "  Bar 2, last heard of 00:01:01 ago",
