@@ -98,7 +98,10 @@ def archive_drafts(end: NightEndBody) -> list[EntryDraft]:
 def _last_night(views: DeviceViews, device: DeviceCertificate) -> tuple[int, Close | None]:
     """Return the newest night in which the device has recorded anything, or 0, and its close of all that."""
     record = DeviceRecord(views, device, ())
-    if record.marks or (len(record.stated) == len(record.logs) and not record.close_entries):
+    has_stated = any(mark.event.is_by_reader for mark in record.marks) or any(
+        map(views.closes.has_sales, record.stated)
+    )
+    if has_stated or (len(record.stated) == len(record.logs) and not record.close_entries):
         return record.stated_night, record.close_for(record.stated_night, record.known)
     # It has just been upgraded, so its history has to be numbered first.
     parts = {night.number: part for night in find_nights(views) if (part := night.part_of(device.serial)) is not None}

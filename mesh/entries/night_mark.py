@@ -42,6 +42,11 @@ class NightEvent(IntEnum):
     EVENT_RESUMED = 5
     """Withdraws one EVENT_ENDED mark of this night."""
 
+    @property
+    def is_by_reader(self) -> bool:
+        """True if a reader signs this about the night that it is in."""
+        return _WRITERS[self] == SELLING
+
 
 _WRITERS: Final = {
     NightEvent.ENTERED: SELLING,

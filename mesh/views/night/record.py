@@ -79,7 +79,7 @@ class DeviceRecord:
     @property
     def stated_night(self) -> int:
         """The newest night that the device has said it was in, or 0."""
-        own = (mark.night for mark in self.marks if mark.event <= NightEvent.CLOSED)
+        own = (mark.night for mark in self.marks if mark.event.is_by_reader)
         return max((*own, *(night for log_id, night in self.stated.items() if self.is_trusted(log_id))), default=0)
 
     def is_trusted(self, log_id: bytes) -> bool:
