@@ -1,6 +1,7 @@
 """An office restored from a backup recovers its registry from the mesh, and enrols nobody until then."""
 
 import shutil
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -134,7 +135,7 @@ async def test_recovered_retirement_frees_the_name_for_the_replacement(event):
 
 async def test_ambiguous_recovered_name_is_refused(event, monkeypatch):
     """Earlier releases recorded a retirement only in the registry."""
-    monkeypatch.setattr("mesh.shell.office.venue.record_retirements", lambda *_: trio.lowlevel.checkpoint())
+    monkeypatch.setattr("mesh.shell.office.venue.record_retirements", AsyncMock())
     event.back_up()
     first = await event.enrol("Bar A")
     retire(event.lost, "Bar A")
