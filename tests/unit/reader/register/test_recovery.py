@@ -1,9 +1,12 @@
 """A real device to which peers return its lost entries, in parts and in any order."""
 
+import shutil
 from contextlib import asynccontextmanager
 
 import pytest
+from click.testing import CliRunner
 
+from mesh.commands.log import log as log_command
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
@@ -11,9 +14,11 @@ from mesh.entries.receipt_print import PrintBody
 from mesh.entries.sale import Order, SaleBody
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import ROOT_FILE
 from mesh.shell.storage.damage import StoreMissing
 from mesh.shell.storage.high_water import HIGH_WATER_FILE
 from mesh.shell.storage.ownership import ForeignStore
+from mesh.shell.storage.read_only import inspect_directory
 from reader.program.journal import open_journal
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError, load_drawer
@@ -141,3 +146,20 @@ async def test_store_from_another_venue_is_refused(bar, tmp_path):
     with pytest.raises(ForeignStore, match="a device of another venue"):
         async with bar.running():
             pass
+
+
+async def test_returned_end_of_a_log_is_no_fork(bar, tmp_path):
+    async with bar.running():
+        await bar.device.append(Lane.MONEY, Kind.SALE, sale(1))
+        shutil.copytree(bar.directory, tmp_path / "backup")
+        lost = await bar.device.append(Lane.MONEY, Kind.SALE, sale(2))
+    bar.directory = tmp_path / "backup"
+    async with bar.running():
+        bar.device.post(BatchImported(bar.device.node.frontier.logs[lost.log_id].genesis, lost.run))
+        assert (await bar.register.drawer.day()).receipts == 2
+        following = await bar.device.append(Lane.MONEY, Kind.SALE, sale(bar.recovery.receipt_floor() + 1))
+        genesis = bar.device.node.frontier.logs[following.log_id].genesis
+        assert [(head.log_id, head.seq) for head in genesis.known_heads] == [(lost.log_id, 2)]
+    result = CliRunner().invoke(log_command, ["verify", str(bar.directory), "--root", str(bar.directory / ROOT_FILE)])
+    assert result.exit_code == 0, result.output
+    assert not any(stored.forks for stored in inspect_directory(bar.directory).logs())

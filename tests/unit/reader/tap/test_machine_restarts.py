@@ -8,6 +8,7 @@ from reader.orders.intent import decode_intent
 from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent
 from reader.tap.phases import Idle
+from reader.tap.recovery import ReturnedEntries, apply_returned_entries
 from tests.counter import greens, notices
 from tests.unit.tap_scenarios import balance, scenario
 
@@ -118,3 +119,13 @@ def test_unexpected_event_raises_and_changes_nothing(bar):
         with pytest.raises(UnexpectedTapEvent):
             bar.happens(event)
     assert bar.machine == before
+
+
+@pytest.mark.parametrize("outcome", ["taps", "aborted_taps"])
+def test_torn_tap_from_a_backup_is_dropped_once_its_lost_outcome_returns(world, bar, outcome):
+    tap_id = bar.sale(650)
+    bar.hold(world.chip(2000), killed_before=events.CommitEntry)
+    bar.restart()
+    assert apply_returned_entries(bar.machine, ReturnedEntries(**{outcome: {b"another tap"}})) == (bar.machine, ())
+    after, effects = apply_returned_entries(bar.machine, ReturnedEntries(**{outcome: {tap_id}}))
+    assert (after.phase, after.open_intents, effects[0]) == (Idle(), (), events.DropIntent(tap_id))
