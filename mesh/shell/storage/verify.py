@@ -179,14 +179,18 @@ def _walk_log(walk: _LogWalk, locations: list[tuple[int, int, int]]) -> None:
     forks = [branch for branch in branches.values() if branch.attached and branch.from_seq > 0]
     walk.fork_points = frozenset(branch.prev for branch in forks)
     walk.report.detached_segments += sum(not branch.attached for branch in branches.values())
+    ends: set[bytes | None] = set()
     for number, group in groupby(locations, key=lambda location: location[0]):
         branch = branches.get(number)
         if branch is None:
             walk.add_finding(None, Blame.FILE, f"entries refer to the missing branch {number}")
-        _walk_branch(walk, branch, [(first_seq, row) for _, first_seq, row in group])
+        ends.add(_walk_branch(walk, branch, [(first_seq, row) for _, first_seq, row in group]))
     for branch in forks:
         if walk.fork_point_seqs.get(branch.prev) != branch.from_seq - 1:
             walk.add_finding(branch.from_seq, Blame.FILE, "a branch forks from an entry that is not in the file")
+        elif branch.prev in ends:  # Peers have returned the end of a restored log. A second such branch is a fork.
+            ends.remove(branch.prev)
+            continue
         walk.add_finding(
             branch.from_seq,
             Blame.AUTHOR,
@@ -205,7 +209,8 @@ class _ChainCursor:
     """Seqs with a bad signature that no validly signed successor covers yet."""
 
 
-def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple[int, int]]) -> None:
+def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple[int, int]]) -> bytes | None:
+    """Check a branch, and return the id of its last entry if that is readable."""
     chain = _ChainCursor(0, None) if branch is None else _ChainCursor(branch.from_seq, branch.prev)
     if branch is not None and branch.from_seq == 0:
         chain.prev = NO_PREV
@@ -214,6 +219,7 @@ def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple
         walk.report.entries += len(batch)
         walk.on_progress(walk.report.entries)
     _report_corrupted_signatures(walk, chain)
+    return chain.prev
 
 
 def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int, int]]) -> Iterator[_LinkedEntry]:
