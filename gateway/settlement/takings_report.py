@@ -11,8 +11,8 @@ from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import takings_columns
 from mesh.shell.service.status_text import truncate
-from mesh.views.register.labels import cashier_label, register_suffixes
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
+from mesh.views.reports.labels import cashier_label, register_suffixes
 from mesh.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")

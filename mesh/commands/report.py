@@ -30,14 +30,14 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import Scope, find_scope
 from mesh.views.register import z_report
-from mesh.views.register.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
-from mesh.views.register.labels import cashier_label, register_suffixes
 from mesh.views.register.sales import (
     COLUMNS,
     SalesGroup,
     format_plain_amount,
     sales_rows,
 )
+from mesh.views.reports.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
+from mesh.views.reports.labels import cashier_label, register_suffixes
 from mesh.views.sales.totals import SalesTotal
 
 _NAME_CHARS: Final = 28

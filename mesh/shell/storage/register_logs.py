@@ -17,7 +17,7 @@ from mesh.shell.storage.read_only import InspectedLog, StoreInspector, TrustEvid
 from mesh.views.device_views import DeviceViews
 from mesh.views.membership.trust import TrustView
 from mesh.views.night.scope import WHOLE_EVENT, Scope
-from mesh.views.register.journals import JournalSource, RegisterJournals, SourceLog, build_journals
+from mesh.views.reports.journals import JournalSource, RegisterJournals, SourceLog, build_journals
 
 _SEARCHED_ENTRIES_MAX: Final = 20_000
 
@@ -37,7 +37,7 @@ class _ReadableLog:
 def read_journals(
     directory: Path, name: str | None, hour_of: Callable[[int], str] = str, scope: Scope = WHOLE_EVENT
 ) -> RegisterJournals:
-    """Apply :func:`~mesh.views.register.journals.build_journals` to a device's directory, which is not changed."""
+    """Apply :func:`~mesh.views.reports.journals.build_journals` to a device's directory, which is not changed."""
     inspector = inspect_directory(directory)
     own = inspector.own_certificate()
     readable = [_ReadableLog(log, log.genesis) for log in inspector.logs(measure=False) if log.genesis is not None]

@@ -21,7 +21,6 @@ from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.shell.storage.register_logs import read_journals
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, ConfigFields, make_initial_change
-from mesh.views.register.journals import UnknownRegister
 from mesh.views.register.sales import (
     DaySales,
     group_sales,
@@ -30,6 +29,7 @@ from mesh.views.register.sales import (
     spreadsheet_rows,
 )
 from mesh.views.register.vat import net_amounts
+from mesh.views.reports.journals import UnknownRegister
 from mesh.views.sales.allocation import allocate_tenders
 from mesh.views.sales.log_order import money_logs
 from tests.factory import LogWriter, Venue

@@ -1,0 +1,1 @@
+"""The reports of registers, which combine their sales with the other views."""
