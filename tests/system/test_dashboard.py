@@ -135,6 +135,7 @@ def test_the_command_follows_a_device_that_starts_and_closes(browser, device):
         with Program("reader.cli:reader", "run", *options) as reader:
             reader.until("ready")
             page.until("document.querySelector('#devices').innerText.includes('Active')")
+            reader.request("close", "closed")
             reader.quit()
         page.until("document.querySelector('#devices').innerText.includes('Closed at')")
         assert os.getpriority(os.PRIO_PROCESS, dashboard.process.pid) >= NICENESS
