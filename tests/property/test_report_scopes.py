@@ -226,6 +226,20 @@ def test_an_archive_lists_cashiers_by_number(weekend, archive):
     assert list(documents("report", archive, "--of", "Stall")[0]["cashiers"]) == ["Cashier 1"]
 
 
+def test_a_receipt_after_a_restart_stays_in_the_night_of_its_tap(tmp_path):
+    event = Weekend(tmp_path)
+    tap = event.band.sell(event.stall.log, 250)
+    event.stall.log = event.open(event.stall.log.device, night=3)
+    event.stall.sell([line(250)], by_tap(tap))
+    for night, sales_minor in (("2", 1650), ("3", 0)):
+        (takings,) = documents("settlement", "takings", event.upload(), "--night", night)
+        assert sum(product["gross_minor"] for product in takings["products"]) == sales_minor
+        assert (
+            json.loads(run("night", event.ledger, "--night", night, "--json").stdout)["money"]["in_ledger_minor"]
+            == sales_minor
+        )
+
+
 def test_registers_with_one_name_are_told_apart(tmp_path):
     event = ClosingNight(tmp_path)
     spare = event.venue.device("Bar F", Role.READER, Role.TILL)

@@ -54,8 +54,9 @@ class NightIndex:
 
     def night_of(self, log_id: bytes, seq: int) -> int:
         """Return the number of an entry's night. A log that no night lists counts in the newest."""
-        numbers = self._numbers.get(log_id)
-        return numbers[max(0, bisect_right(self._first_seqs[log_id], seq) - 1)] if numbers else self.newest
+        if (numbers := self._numbers.get(log_id)) is None:
+            return self.newest
+        return numbers[0] if len(numbers) == 1 else numbers[max(0, bisect_right(self._first_seqs[log_id], seq) - 1)]
 
     def boundaries(self, log_id: bytes) -> list[int]:
         """Return the last seq of each of a log's nights but the final one. Most logs have none."""

@@ -56,7 +56,7 @@ class JournalRecord(NamedTuple):
     till: TillBody | None = None
     """The float, cash movement or count. Its amount includes the supplement's excess."""
     night: int = 0
-    """The number of the entry's night, if the journal can look it up. A receipt has the night of its taps."""
+    """The number of the entry's night, if the journal can look it up. A receipt has the night of its first tap."""
 
 
 _Unmatched = tuple[SalesAccount, int, int, int, int, int]
@@ -163,8 +163,8 @@ class Journal:
         elif is_refund and self._signed_in is not None:
             cashier = self._signed_in  # Earlier releases copied the original sale's cashier.
         night = self._night
-        if self._night_of is not None:  # A restart may have come between the tap and its receipt.
-            night = next((self._unmatched[tap_id][-1] for tap_id, _ in taps if tap_id in self._unmatched), night)
+        if night and taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
+            night = first_tap[-1]  # A restart may have come between the tap and its receipt.
         for tap_id, amount_minor in taps:
             if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
                 earlier_minor = self._unposted.get(tap_id, (0,))[0]
