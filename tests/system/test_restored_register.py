@@ -2,7 +2,6 @@
 
 import json
 import shutil
-from contextlib import suppress
 
 import pytest
 
@@ -47,10 +46,10 @@ class Bar(Reader):
         shutil.copytree(self.directory, self.backup, ignore=shutil.ignore_patterns("*.sock", "*-shm"))
 
     def lose(self, pattern, *, restore=True):
-        """Cut the power of both bars, replace some files by their backups, and start this one offline."""
+        """Cut the power, replace some files by their backups, and start offline."""
         self.program.kill()
-        with suppress(AttributeError):
-            self.peer.program.kill()
+        if self.peer.program.process.poll() is None:
+            self.peer.program.quit()  # A kill could lose what it has just received.
         for path in self.directory.glob(pattern):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         for path in self.backup.glob(pattern) if restore else ():
