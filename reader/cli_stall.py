@@ -145,7 +145,7 @@ def open_command(
         equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none")
         run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
     if not as_json:
-        echo(f"Closed. To see the takings: tapmesh report {directory}")
+        echo(f"Stopped. To see the takings: tapmesh report {directory}")
 
 
 def _as_settings(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, str | bool]:
@@ -202,7 +202,8 @@ class _Greeting:
             echo("The drawer has no closing count, so the previous day continues. You can sell.")
         else:
             echo("First count the money in the drawer, and type it here, for example:  float 100")
-        echo("In the evening count it again, and type:  count 82.50      Then Ctrl-C closes the register.")
+        echo("In the evening count it again, and type:  count 82.50")
+        echo("The count ends the night. Ctrl-C closes only this program, and the night stays as it is.")
         if self._browser:
             # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
             # thread because some browsers block until their window is closed.

@@ -17,7 +17,7 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.web.pages import SHARED_FILES
-from reader.display.panel_parts import CheckoutStatus, Choice, Light, Panel, ScreenState
+from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState
 from reader.display.translation import ENGLISH, Translator
 from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import (
@@ -87,12 +87,20 @@ class StillPage:
         self.page, self._texts = page, texts
         self._number = 0
 
-    def says(self, panel: Panel, seconds: float | None = None, change_minor: int | None = None) -> None:
+    def says(
+        self,
+        panel: Panel,
+        seconds: float | None = None,
+        change_minor: int | None = None,
+        night: NightStatus | None = None,
+    ) -> None:
         """The reader shows this."""
         self._number += 1
         due = EUR.parse(panel.amount) if "cash" in panel.choices else None
         checkout = CheckoutStatus(cash_due_minor=due, change_minor=change_minor)
-        state = ScreenState(self._number, panel, None, "", EUR, seconds, checkout=checkout)
+        state = ScreenState(
+            self._number, panel, None, "", EUR, seconds, checkout=checkout, night=night or NightStatus("Night 1")
+        )
         self.receive(encode_state(state, self._texts.translate))
 
     def answers(self, outcome: Outcome) -> None:

@@ -7,6 +7,8 @@ import click
 from mesh.commands.output import exit_on_error
 from mesh.shell.service.notice_text import device_name
 from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
+from mesh.shell.service.status import night_fields
+from mesh.shell.service.status_text import describe_night
 
 
 @click.group()
@@ -44,9 +46,11 @@ def emit_status(program: Program) -> None:
     linked = ", ".join(names) or "nobody"
     revoked = sorted(device_name(device, serial) for serial in device.trust.revocations.serials())
     revoked_note = f"; revoked: {', '.join(revoked)}" if revoked else ""
+    night = night_fields(device.night)
+    notes = revoked_note + (f"; {describe_night(night)}" if night else "")
     program.emit(
         "status",
-        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, linked to {linked}{revoked_note}",
+        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, linked to {linked}{notes}",
         zone=device.node.zone,
         entries=device.entries_held,
         logs=logs,
@@ -55,4 +59,5 @@ def emit_status(program: Program) -> None:
         unverified=device.verifier.pending,
         conflicts=len(device.cards.all_conflicts()),
         revoked=revoked,
+        **night,
     )

@@ -133,6 +133,18 @@ class CheckoutStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class NightStatus:
+    """The reader's night, which an idle screen shows (:mod:`reader.display.night_text`)."""
+
+    label: str = ""
+    hint: str = ""
+    step: tuple[str, str] | None = None
+    """The label and command of the likely next step."""
+    opening: str = ""
+    """The label of the command `open`; empty while the night is open."""
+
+
+@dataclass(frozen=True, slots=True)
 class ScreenState:
     number: int
     """Sequence number. A page's command is valid only for the number that it was displaying."""
@@ -147,3 +159,4 @@ class ScreenState:
     backlog: Backlog | None = None
     """The progress of catching up, while this device is far behind."""
     checkout: CheckoutStatus = CheckoutStatus()
+    night: NightStatus = NightStatus()

@@ -43,6 +43,7 @@ from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
 from reader.screen.help import checkout_help, register_help
 from reader.screen.live import LiveScreen
+from reader.screen.night_commands import NightCommands
 from reader.screen.page_info import PageInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.staff_input import StaffInput
@@ -146,6 +147,7 @@ class _ReaderApp:
             painted=self._on_painted,
             obstacle=self._obstacle,
             backlog=lambda: self._catch_up.backlog,
+            night=lambda: self._night_commands.status(runtime.unix_ms()),
         )
         self._statement_times = StatementTimes(device, self._live)
         printers = [] if equipment.printing is None else [equipment.printing]
@@ -160,8 +162,12 @@ class _ReaderApp:
         self._night = NightKeeper(
             device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
         )
+        self._night.on_change = self._live.refresh
+        self._night_commands: NightCommands = NightCommands(
+            self._night, register, lambda: self.tap_loop.machine, is_stall=program.options.program == "stall"
+        )
         self._input = StaffInput(
-            device, register, self._console, self._live, commands, self._abilities, fiscal, self._night.close
+            device, register, self._console, self._live, commands, self._abilities, fiscal, self._night_commands
         )
         for printer in printers:
             printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
@@ -215,7 +221,7 @@ class _ReaderApp:
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
-        nursery.start_soon(self._night.follow, self.displays.show_reply)
+        nursery.start_soon(self._night.follow, self.displays.show_reply, self._console.show_reply)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)

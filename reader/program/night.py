@@ -13,14 +13,19 @@ from mesh.device.closing import ReaderNight, Step, StepWriter, close_step, follo
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.shell.devices.device import Device
+from mesh.shell.service.status import night_fields
 from mesh.shell.storage.own_logs import LogWriter
+from mesh.shell.system.output import Json
 from mesh.views.device_views import DeviceViews
+from reader.display.night_text import closed_text, night_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent
 from reader.program.closing import unfinished_taps
-from reader.register.reply import RegisterReply
+from reader.register.reply import RegisterReply, notice_reply
 
 POLL_S: Final = 0.2
+CLOSED_S: Final = 15.0
+"""Display time of the reply to a close, which has two sentences."""
 FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
 """Each night costs a money log. Beyond this share of its quota, a reader moves on only at its staff's command."""
 
@@ -39,7 +44,7 @@ class NightKeeper:
     ) -> None:
         self._device, self._open_intents, self._is_drawer_open = device, open_intents, is_drawer_open
         self._lock = trio.Lock()
-        self.night = reader_night(device.views, device.certificate)
+        self.night = device.night = reader_night(device.views, device.certificate)
         self.on_change: Callable[[], None] = lambda: None
 
     async def close(self) -> RegisterReply:
@@ -54,23 +59,42 @@ class NightKeeper:
         return _closed_reply(closed, self.night)
 
     async def open(self) -> bool:
-        """Open the next night if this one is closed. Return True if the reader has changed nights."""
+        """Open the next night if this one is closed and the event goes on. Return False if nothing has changed."""
         async with self._lock:
             before = self.night.number
             await self._follow()
-            await self._take(open_step)
-        return self.night.number != before
+            step = None if self.night.is_event_over else await self._take(open_step)
+        return step is not None or self.night.number != before
 
-    async def follow(self, show: Callable[[RegisterReply], None]) -> None:
-        """Move on whenever the entries of other devices call for it. Run this as a background task."""
+    async def open_on_request(self) -> RegisterReply:
+        """Carry out the command `open`, or raise `LocalError`."""
+        has_changed = await self.open()
+        if self.night.is_event_over:
+            raise LocalError(_("the event has ended, so there is no night to open. You can still sell and pay out"))
+        if not has_changed:
+            text = _("night {number} is already open, so you can sell. The next can open only after it is closed")
+            raise LocalError(text.format(number=self.night.number))
+        return notice_reply("opened", _("NIGHT OPEN"), night_text(self.night), **night_fields(self.night))
+
+    async def follow(self, show: Callable[[RegisterReply], None], announce: Callable[[RegisterReply], None]) -> None:
+        """Move on whenever the entries of other devices call for it. Run this as a background task.
+
+        A close goes to `show`. Other changes go to `announce`, which must not hide the result of a sale.
+        """
         views, seen = self._device.views, None
+        if self.night != ReaderNight(1):
+            announce(_night_reply(self.night))
         while True:
             if seen != (seen := (views.closes.version, views.trust.version)):
                 await self._device.precedence.yield_to_tap()
                 async with self._lock:
-                    step = await self._follow()
+                    before, step = self.night, await self._follow()
                 if step is not None and step.close is not None:
-                    show(_closed_reply(step.close, self.night))
+                    show(_closed_reply(step.close, self.night, by_office=True))
+                elif self.night != before:
+                    announce(
+                        _night_reply(self.night, is_reopened=before.is_closed and before.number == self.night.number)
+                    )
             await trio.sleep(POLL_S)
 
     async def _follow(self) -> Step | None:
@@ -83,6 +107,7 @@ class NightKeeper:
         if (step := decide(device.views, device.certificate)) is not None:
             await self._sign(step)
         before, self.night = self.night, reader_night(device.views, device.certificate)
+        device.night = self.night
         if self.night.number != before.number:
             await resume_night(device)
         if self.night != before:
@@ -103,6 +128,14 @@ class NightKeeper:
         await device.with_pen(write)
 
 
-def _closed_reply(closed: int, night: ReaderNight) -> RegisterReply:
-    text = f"Night {closed} is closed here."
-    return RegisterReply("closed", text, Panel(Light.PLAIN, _("NIGHT CLOSED"), staff=text))
+def _closed_reply(closed: int, night: ReaderNight, *, by_office: bool = False) -> RegisterReply:
+    text = closed_text(closed, night, by_office=by_office)
+    fields: dict[str, Json] = {"night": closed, "current_night": night.number, "event_ended": night.is_event_over}
+    return RegisterReply("closed", text, Panel(Light.PLAIN, _("NIGHT CLOSED"), staff=text), CLOSED_S, fields)
+
+
+def _night_reply(night: ReaderNight, *, is_reopened: bool = False) -> RegisterReply:
+    text = night_text(night)
+    if is_reopened and not (night.is_closed or night.is_event_over):
+        text = f"Night {night.number} is open again: close it again after the last sale."
+    return notice_reply("night", "", text, **night_fields(night))

@@ -17,7 +17,7 @@ identifier, so that a receipt of its predecessor cannot refund one of its sales.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -66,6 +66,8 @@ class Register:
         self._reports = RegisterReports(device, drawer, currency, print_queue)
         self.sightings, self.clock = Sightings(device), RegisterClock(device)
         self.cashiers = Cashiers(device, drawer)
+        self.before_float: Callable[[], Awaitable[object]] | None = None
+        """Called once a float has been accepted, and before it is recorded."""
 
     @property
     def translate(self) -> Translate:
@@ -101,7 +103,7 @@ class Register:
                 return self.clock.confirm()
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
-                await self.drawer.open(minor, self.cashiers.signer(screen))
+                await self.drawer.open(minor, self.cashiers.signer(screen), self.before_float)
                 self._kick_drawer()
                 text = _("{amount} is in the drawer.").format(amount=self._money(minor))
                 return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)

@@ -5,7 +5,7 @@ Taps continue while the day is being closed, so closing is optimistic: it retrie
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -58,11 +58,15 @@ class Drawer:
             state = replace(self.state, sign_ins=change(self.state.sign_ins))
             await self._append(TillBody(TillAction.SIGN_IN, cashier), state)
 
-    async def open(self, amount_minor: int, cashier: int) -> None:
-        """Record the opening float and start accepting cash."""
+    async def open(
+        self, amount_minor: int, cashier: int, before: Callable[[], Awaitable[object]] | None = None
+    ) -> None:
+        """Record the opening float and start accepting cash. `before` runs only if the float is accepted."""
         async with self._lock:
             if self.state.is_open:
                 raise RegisterError(_("the drawer is open already: add cash with 'put in 20'. Nothing was changed"))
+            if before is not None:
+                await before()
             await self._append(TillBody(TillAction.FLOAT, cashier, amount_minor), replace(self.state, is_open=True))
 
     async def move(self, action: TillAction, amount_minor: int, note: str, cashier: int) -> None:

@@ -22,6 +22,8 @@ class RegisterReply:
     panel: Panel
     seconds: float = REPLY_S
     fields: dict[str, Json] = field(default_factory=dict)
+    followed_by: RegisterReply | None = None
+    """A further event for the console. Screens keep this reply's panel."""
 
 
 def notice_reply(event: str, title: str, text: str, **fields: Json) -> RegisterReply:

@@ -21,8 +21,9 @@ export function cardActions(app) {
   if (state.light === "amber" && state.offers.length === 1) return { buttons: [command(...state.offers[0], true)] };
   const receipt = can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
-  if (!unpaid || !app.sells || state.light === "green" || state.table.length) return { buttons: receipt };
-  return { caption: TEXTS.notPaid(app.describe(unpaid)), buttons: [...unpaidActions(app, unpaid), ...receipt] };
+  const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, true)] : [];
+  if (!unpaid || !app.sells || state.light === "green" || state.table.length) return { buttons: [...night, ...receipt] };
+  return { caption: TEXTS.notPaid(app.describe(unpaid)), buttons: [...unpaidActions(app, unpaid), ...night, ...receipt] };
 }
 
 export const unpaidActions = (app, saved) => [

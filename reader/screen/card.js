@@ -32,7 +32,7 @@ const keepTogether = (text) => text
 // Draw the card. `lines` is the order being entered, `table` a mini statement, `part` the [paid, total] of a split
 // payment, `notes` are reminders for staff, and `actions` is from actions.js.
 export function showCard(face) {
-  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, notes = [], lines, table = [], qr = "", part, number = "" } = face;
+  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, night = "", notes = [], lines, table = [], qr = "", part, number = "" } = face;
   const faces = query(".faces");
   faces.dataset.light = light;
   faces.classList.toggle("verdict", light !== "plain");
@@ -66,6 +66,7 @@ export function showCard(face) {
   if (table.length) query(".card table").replaceChildren(...tableRows(table));
   query(".qr").hidden = !qr;
   if (qr) query(".qr").innerHTML = qr; // Trusted SVG from mesh/web/qr.py.
+  setText(query(".night"), night);
   setText(query(".note"), notes.join(" · "));
   showActions(actions);
 }

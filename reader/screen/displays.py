@@ -109,6 +109,8 @@ class LineDisplay:
 
     def show_reply(self, reply: RegisterReply) -> None:
         self._program.emit(reply.event, reply.text, **reply.fields)
+        if reply.followed_by is not None:
+            self.show_reply(reply.followed_by)
 
     def on_painted(self, tap_id: bytes, at_us: int) -> None:
         """Emit the delay between printing a tap's result and the page painting it."""

@@ -14,7 +14,9 @@ export function cardFace(app) {
   if (!isFree) return { ...readerFace(app), notes };
   if (app.isEntering) return { ...orderFace(app), notes };
   if (sending && isOwn) return { word: TEXTS.total, sum: money(sending.total) };
-  return { ...idleFace(app), notes: warnings, ...(change ? { word: TEXTS.changeTitle, sum: money(change), guest: "" } : {}) };
+  const { label = "", hint, step } = state.ms && !app.isDismissed ? {} : state.night;
+  const night = hint && !step ? `${label}. ${hint}` : label;
+  return { ...idleFace(app), night, notes: hint && step ? [hint, ...warnings] : warnings, ...(change ? { word: TEXTS.changeTitle, sum: money(change), guest: "" } : {}) };
 }
 
 // Return the order's lines as { quantity, name, amount, remove }. Lines without `remove` follow from the others.

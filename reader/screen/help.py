@@ -11,7 +11,7 @@ from reader.payments.table import HANDLERS_BY_COMMAND
 def checkout_help(abilities: Abilities) -> list[str]:
     """Return the rows for common commands, occasional till commands, and the program's own."""
     usual, rare = command_examples(order_choices(abilities))
-    return _rows([*usual, "cancel", "void"], rare, ["status", "close", "quit"])
+    return _rows([*usual, "cancel", "void"], rare, ["status", "open", "close", "quit"])
 
 
 def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, has_printer: bool) -> list[str]:

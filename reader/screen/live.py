@@ -16,7 +16,7 @@ from mesh.core.currency import Currency
 from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
-from reader.display.panel_parts import CheckoutStatus, Choice, Light, Panel, ScreenState, Sound
+from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState, Sound
 from reader.messages import NOT_CHARGED
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
@@ -56,6 +56,7 @@ class LiveScreen:
         obstacle: Callable[[], str | None] = lambda: None,
         *,
         backlog: Callable[[], Backlog | None] = lambda: None,
+        night: Callable[[], NightStatus] = NightStatus,
     ) -> None:
         """`abilities` returns what prompts may offer, and `obstacle` a reason to take no orders.
 
@@ -63,7 +64,7 @@ class LiveScreen:
         """
         self._machine, self._currency, self._abilities, self._obstacle = machine, currency, abilities, obstacle
         self._now_us, self._painted = now_us, painted
-        self._backlog = backlog
+        self._backlog, self._night = backlog, night
         self.number = 0
         """The sequence number of the state that all screens share."""
         self.payments = PaymentTracker()
@@ -161,14 +162,14 @@ class LiveScreen:
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)
         sound = self._sound if number == self.number else None
         if transient is None or remaining_us <= 0:
-            return ScreenState(number, steady, sound, last, currency, None, backlog, checkout)
+            return ScreenState(number, steady, sound, last, currency, None, backlog, checkout, self._night())
         panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
         if steady.amount and not panel.amount and not panel.attendee:
             # A message for staff must not hide what the guest has to pay.
             title = steady.title if panel.light is Light.PLAIN else panel.title
             panel = replace(panel, title=title, amount=steady.amount, attendee=steady.attendee)
         last = "" if transient.is_result else last
-        return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout)
+        return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout, self._night())
 
     def _checkout_status(self, screen: str, machine: TapState, *, shows_transient: bool) -> CheckoutStatus:
         open_order = open_order_id(machine)
@@ -184,12 +185,18 @@ class LiveScreen:
 
         A change of the backlog alone counts only with `shows_progress`, because a page redraws its buttons each time.
         """
-        last_sent: tuple[int, Panel, CheckoutStatus, Backlog | None] | None = None
+        last_sent: tuple[int, Panel, CheckoutStatus, NightStatus, Backlog | None] | None = None
         self._paint_reporters += reports_paint
         try:
             while True:
                 changed, state = self._changed, self.current(screen)
-                shown = state.number, state.panel, state.checkout, state.backlog if shows_progress else None
+                shown = (
+                    state.number,
+                    state.panel,
+                    state.checkout,
+                    state.night,
+                    state.backlog if shows_progress else None,
+                )
                 if last_sent != shown:
                     last_sent = shown
                     yield state

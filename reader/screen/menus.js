@@ -63,7 +63,7 @@ export function more(app) {
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
     ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []),
-    entry(TEXTS.night.close, () => desk.menu(TEXTS.night.ask, () => [entry(TEXTS.night.confirm, commandAction(app, "close"))], { wide: true })),
+    app.state.night.opening ? entry(app.state.night.opening, commandAction(app, "open")) : entry(TEXTS.closeNight, commandAction(app, "close")),
   ]);
 
   const wristbands = () => [

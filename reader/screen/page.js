@@ -25,7 +25,7 @@ const small = matchMedia("(orientation: portrait) and (max-height: 700px), (max-
 
 const EMPTY_STATE = {
   light: "plain", word: "", amount: "", unit: "", attendee: "", staff: "", choices: [], offers: [], table: [], qr: "", ms: 0,
-  decimals: 2, currency: "", is_own: true, open_order: "", cash_due: null,
+  decimals: 2, currency: "", is_own: true, open_order: "", cash_due: null, night: {},
 };
 
 class App {

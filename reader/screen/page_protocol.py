@@ -115,7 +115,7 @@ def request_screen(request: Request) -> str:
 
 def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> str:
     """Translate and encode a screen state. Its `ms` is the remaining display time, or 0 for a steady panel."""
-    panel, checkout = state.panel, state.checkout
+    panel, checkout, night = state.panel, state.checkout, state.night
     unit, _, digits = panel.amount.partition(" ")
     return json.dumps(
         {
@@ -140,6 +140,12 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "table": panel.table,
             "refuses": panel.is_rejection,
             "behind": state.backlog is not None,
+            "night": {
+                "label": translate(night.label),
+                "hint": translate(night.hint),
+                "step": night.step and (translate(night.step[0]), night.step[1]),
+                "opening": translate(night.opening),
+            },
             "sound": None if state.sound is None else state.sound.value,
             "last": translate(state.last),
             "currency": state.currency.code,

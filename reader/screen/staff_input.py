@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -29,12 +29,12 @@ from reader.register.reply import RegisterReply
 from reader.screen.command_parser import normalise_command, parse_command
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
+from reader.screen.night_commands import NightCommands
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand
 
 SAME_AGAIN: Final = "same"
-_CLOSE_NIGHT: Final = frozenset({"close", "close night", "close the night"})
 
 
 class StaffInput:
@@ -47,11 +47,11 @@ class StaffInput:
         checkout: trio.MemorySendChannel[Command],
         abilities: Callable[[], Abilities],
         fiscal: FiscalDeadline,
-        close_night: Callable[[], Awaitable[RegisterReply]],
+        night: NightCommands,
     ) -> None:
         self._device, self._register, self._lines, self._live = device, register, lines, live
         self._checkout, self._abilities = checkout, abilities
-        self._fiscal, self._close_night = fiscal, close_night
+        self._fiscal, self._night = fiscal, night
         self._quota = SalesQuota(device)
         self._last_orders: dict[str, str] = {}
         """By screen, the most recent last."""
@@ -138,13 +138,10 @@ class StaffInput:
 
     async def _run_register_command(self, line: str, screen: str) -> RegisterReply | RefundOrder | None:
         """Run a register command after all earlier commands, so that a report includes the sale just entered."""
-        if line not in _CLOSE_NIGHT and not self._register.handles(line):
+        if not self._night.handles(line):
             return None
         await self._until_processed()
-        if line not in _CLOSE_NIGHT:
-            return await self._register.execute(line, screen)
-        self._register.cashiers.signer(screen)  # A close records no cashier, but needs one as a count does.
-        return await self._close_night()
+        return await self._night.execute(line, screen)
 
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of

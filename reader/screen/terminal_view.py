@@ -20,7 +20,7 @@ from rich.text import Text
 from mesh.errors import LocalError
 from mesh.replication.backlog import Backlog
 from mesh.shell.system.standard_output import drain_standard_output
-from reader.display.panel_parts import Light, ScreenState, Sound, command_examples
+from reader.display.panel_parts import Light, NightStatus, ScreenState, Sound, command_examples
 from reader.screen.live import LiveScreen
 
 TYPING_ROWS: Final = 2
@@ -95,6 +95,8 @@ def draw(console: Console, state: ScreenState, width: int, height: int) -> str:
     footers = [Text(f" {'   '.join(usual)}{last}", no_wrap=True, overflow="ellipsis")]
     if rare and has_room:
         footers.insert(0, Text(f" {'   '.join(rare)}", no_wrap=True, overflow="ellipsis"))
+    if state.night.label and (has_room or not panel.amount):
+        footers.insert(0, _night_line(state.night))
     if state.backlog is not None:
         footers.insert(0, _progress_bar(state.backlog, width))
     height -= len(footers)
@@ -106,6 +108,11 @@ def draw(console: Console, state: ScreenState, width: int, height: int) -> str:
     for footer in footers:
         rows += console.render_lines(footer, options.update(justify="left"), style=rich_style)[:1]
     return "".join(f"\x1b[{number};1H{_text_of(console, row)}" for number, row in enumerate(rows, start=1))
+
+
+def _night_line(night: NightStatus) -> Text:
+    step = "" if night.step is None else ": ".join(night.step)
+    return Text(f" {'   '.join(filter(None, (night.label, step or night.hint)))}", no_wrap=True, overflow="ellipsis")
 
 
 def _progress_bar(backlog: Backlog, width: int) -> Text:

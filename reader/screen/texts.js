@@ -105,7 +105,7 @@ export const TEXTS = {
       close: _("Yes, close the day"),
     },
   },
-  night: { close: _("Close the night"), ask: _("Later sales belong to the next night"), confirm: _("Yes, close the night") },
+  closeNight: _("Close the night"),
   wristbands: {
     refund: _("Give money back"),
     payout: _("Pay all out in cash"),

@@ -45,7 +45,7 @@ ANSWERS: Final = {
     "float": "is in the drawer",
     "order": "hold a wristband",
     "cash": "change EUR 7.25",
-    "close": "The night is closed here",
+    "close": "Night 1 is closed",
     "count": f"DIFFERENCE{'0.00':>19}",
 }
 """Expected responses to the orders that need no wristband."""

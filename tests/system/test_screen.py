@@ -131,6 +131,17 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     until_gone(selling)
 
 
+def close_and_open(staff: Fingers, selling: Program) -> None:
+    """Close the night with the button that follows a count, then open and close the next from the menu."""
+    staff.choose("Close night 1")
+    selling.until("closed")
+    staff.sees("plain", "NIGHT CLOSED")
+    staff.touch("More", "Drawer", "Open night 2")
+    staff.reads("Night 2 is open.")
+    staff.touch("More", "Drawer", "Close the night")
+    staff.reads("Night 2 is closed.")
+
+
 @pytest.mark.proves("S2.17", "S3.1")
 @pytest.mark.full
 def test_a_register_sells_a_whole_evening_with_its_page_alone(
@@ -179,9 +190,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         staff.touch("OK", "Yes, close the day")
         staff.reads("Counted")
         staff.touch("Back")
-        staff.touch("More", "Drawer", "Close the night", "Yes, close the night")
-        selling.until("closed")
-        staff.sees("plain", "NIGHT CLOSED")
+        close_and_open(staff, selling)
         staff.touch("More", "Tablets", "Let a tablet in")
         staff.reads("Scan this with the tablet's camera")
         staff.touch("Back", "Back", "Back")

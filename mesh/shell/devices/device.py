@@ -23,6 +23,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
+from mesh.device.closing import ReaderNight
 from mesh.device.coverage import Coverage
 from mesh.device.neighbours import Neighbours
 from mesh.device.proofs import SignedTap, find_signed_tap
@@ -84,6 +85,9 @@ class Device:
     Call its methods in the trio thread, except for :meth:`pen`. A `StorageError` from a write is fatal: the store
     refuses further writes, and the process must exit.
     """
+
+    night: ReaderNight | None = None
+    """The night that the device's register is in, for its status. None if no register is running."""
 
     def __init__(
         self,

@@ -19,6 +19,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.currency import Currency
 from mesh.core.kinds import SELLING, Lane, Role
+from mesh.device.closing import ReaderNight, reader_night
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
@@ -93,6 +94,7 @@ class StatusReporter:
             "faults": [fault._asdict() for fault in device.alerts.faults()],
             "has_had_contact": device.neighbours.has_had_contact,
             **({} if fiscal is None else {"fiscal": fiscal}),
+            **night_fields(device.night),
         }
 
     async def _upstreams(self) -> list[Json]:
@@ -168,6 +170,13 @@ class StatusReporter:
 
     def _now_ms(self) -> int:
         return self._device.surroundings.unix_ms()
+
+
+def night_fields(night: ReaderNight | None) -> dict[str, Json]:
+    """Describe the night that a register is in. Other devices have none of these keys."""
+    if night is None:
+        return {}
+    return {"night": night.number, "night_closed": night.is_closed, "event_ended": night.is_event_over}
 
 
 def current_alerts(device: Device) -> list[Alert]:
@@ -406,5 +415,13 @@ def _stored_status(
         "open": _open_bars(state.views, certificate.serial, None, now_ms),
         "own": own,
         "warnings": alerts_json(alerts),
+        **night_fields(_stored_night(state, certificate)),
         **ledger,
     }
+
+
+def _stored_night(state: StoredState, certificate: DeviceCertificate) -> ReaderNight | None:
+    if not certificate.roles & SELLING:
+        return None
+    state.fold_money(certificate.serial)  # A sale since the checkpoint reopens the night.
+    return reader_night(state.views, certificate)

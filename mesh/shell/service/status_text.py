@@ -35,12 +35,20 @@ def _lines(status: StatusDocument) -> Iterator[str]:
     yield f"{truncate(status['name'], 40)} ({', '.join(status['roles'])}){where}"
     if "tapmesh_version" in status:  # a running 0.1.0 does not report it
         yield f"tapmesh {status['tapmesh_version']}"
+    if "night" in status:
+        yield describe_night(status)
     if "settlement" in status:
         yield from _settlement(status["settlement"], running=status["running"])
     # A stopped device with further roles may also hold sales of its own.
     if "settlement" not in status or (not status["running"] and len(status["roles"]) > 1):
         yield from _mesh(status)
     yield from _warnings(status.get("warnings", ()))
+
+
+def describe_night(status: StatusDocument) -> str:
+    if status["event_ended"]:
+        return "the event has ended: sales here are recorded as corrections"
+    return f"night {status['night']}: {'closed' if status['night_closed'] else 'open'}"
 
 
 def _settlement(settlement: StatusDocument, *, running: bool) -> Iterator[str]:

@@ -69,11 +69,11 @@ class StoredState:
                 with suppress(PeerError):
                     self._read_log(stores[name], replay)
 
-    def fold_money(self) -> None:
-        """Fold the money entries that the checkpoint does not cover. Without a checkpoint, that is the whole event."""
+    def fold_money(self, serial: int | None = None) -> None:
+        """Fold the money entries, of all devices or one, that the checkpoint does not cover. That may be all."""
         for log_id, replay in self._replays.items():
             genesis = self.geneses[log_id]
-            if genesis.lane is Lane.MONEY and replay.uncovered():
+            if genesis.lane is Lane.MONEY and serial in {None, genesis.certificate.serial} and replay.uncovered():
                 with suppress(PeerError):
                     for batch in replay.batches():
                         self.views.fold(batch, genesis, self._node.untrusted_from.get(log_id))
