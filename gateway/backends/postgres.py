@@ -36,6 +36,7 @@ _BEGIN: Final = """
 SELECT set_config('lock_timeout', %s, true), set_config('statement_timeout', %s, true),
   set_config('idle_in_transaction_session_timeout', '30s', true),
   set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true),
+  CASE WHEN current_setting('transaction_timeout', true) <> '0' THEN set_config('transaction_timeout', '0', true) END,
   pg_try_advisory_xact_lock(%s), to_regclass(%s) IS NULL,
   to_regclass('tapmesh_cursor') IS NULL AND has_schema_privilege(current_schema(), 'CREATE')"""
 _KEEPALIVE: Final = """
@@ -135,6 +136,8 @@ class PostgresBackend:
     ) -> BackendResponse:
         table, currency = self._table, config.currency.code
         with session.use() as connection:
+            if connection.is_pooled:
+                connection.check_server()  # Otherwise a pooler without a server holds the batch until its deadline.
             if not session.has_keepalive:
                 connection.execute(_KEEPALIVE, (connection.info.backend_pid,))
                 session.has_keepalive = True

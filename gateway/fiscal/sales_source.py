@@ -81,9 +81,16 @@ class LedgerSalesSource:
     """
 
     def __init__(
-        self, directory: Path, root: VenueRoot, now_ms: Callable[[], int], processed: Iterable[ProcessedSale] = ()
+        self,
+        directory: Path,
+        root: VenueRoot,
+        now_ms: Callable[[], int],
+        processed: Iterable[ProcessedSale] = (),
+        *,
+        allows_read_only: bool = False,
     ) -> None:
-        self._connection, self._root, self._now_ms = locate_ledger(directory, root).connect_fiscal(), root, now_ms
+        self._connection = locate_ledger(directory, root).connect_fiscal(allows_read_only=allows_read_only)
+        self._root, self._now_ms = root, now_ms
         self._epoch = b""
         self._last_change: LogRow | None = None
         self._skipped: defaultdict[bytes, dict[int, int]] = defaultdict(dict)

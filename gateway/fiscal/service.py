@@ -88,11 +88,13 @@ def load_client_factory(
 
 
 def open_sales(
-    outbox: FiscalOutbox, directory: Path, root: VenueRoot
+    outbox: FiscalOutbox, directory: Path, root: VenueRoot, *, allows_read_only: bool = False
 ) -> tuple[LedgerSalesSource, dict[bytes, ProcessedSale]]:
     """Return a reader of the ledger's sales, and the processed ones by nonce. Refresh the reader before use."""
     processed = {sale.nonce: sale for sale in outbox.sales()}
-    ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms, processed.values())
+    ledger = LedgerSalesSource(
+        directory, root, SYSTEM_RUNTIME.unix_ms, processed.values(), allows_read_only=allows_read_only
+    )
     ledger.abandoned_logs = frozenset(map(bytes.fromhex, outbox.read_set(ABANDONED_LOGS)))
     return ledger, processed
 

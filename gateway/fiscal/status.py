@@ -59,7 +59,7 @@ class RegisterFiscalStatus:
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
     """Return the status of every register that has a system or pending sales."""
-    ledger, sent = open_sales(outbox, directory, root)
+    ledger, sent = open_sales(outbox, directory, root, allows_read_only=True)
     with closing(ledger):
         ledger.refresh()
         return _build_statuses(ledger, sent, outbox)

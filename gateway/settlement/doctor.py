@@ -14,7 +14,7 @@ _NAME: Final = "ledger"
 
 
 def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
-    """Connect to the database of the setting `ledger`, and check that its commits are durable."""
+    """Connect to the database of the setting `ledger`, and check that a service could commit there durably."""
     identity = device.identity
     if not isinstance(identity, Identity) or isinstance(device.settings, LocalError):
         return []  # Other checks report these.
@@ -22,13 +22,13 @@ def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
         store = configured_database(device.directory, identity.root) if device.has_role(Role.SETTLEMENT) else None
         if store is None:
             return []
-        found = f"in {store}" if store.exists() else f"will be created in {store}"
-        durability = store.durability()
+        rehearsal = store.rehearse(identity.certificate)
     except TapmeshError as error:
         return [from_error(_NAME, error)]
-    if not durability.syncs_disk:
+    found = f"in {store}" if rehearsal.has_ledger else f"will be created in {store}"
+    if not rehearsal.syncs_disk:
         return [Diagnosis(_NAME, Severity.BAD, f"{found}; a power cut can corrupt that server", "set fsync = on")]
-    if not durability.waits_for_replica:
+    if not rehearsal.waits_for_replica:
         found += "; no synchronous replica is configured, so a failover or a lost disk loses the newest commits"
         return [Diagnosis(_NAME, Severity.REMARK, found, "see docs/operating/postgresql.md")]
     return [Diagnosis(_NAME, Severity.GOOD, f"{found}, with synchronous replication")]

@@ -56,7 +56,7 @@ class FileStore:
             create_missing_tables(db, read_only=True)
             yield SqliteRows(db)
 
-    def connect_fiscal(self) -> FileFiscalConnection:
+    def connect_fiscal(self, *, allows_read_only: bool = False) -> FileFiscalConnection:
         return FileFiscalConnection(self.directory, self._read_rows_if_present)
 
     def _read_rows_if_present(self) -> AbstractContextManager[LedgerRows | None]:

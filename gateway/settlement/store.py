@@ -23,7 +23,7 @@ class ActiveLedger:
     ledger: VenueLedger
     contacts: ContactLog
     check_lease: Callable[[], None] = lambda: None
-    """Raises `LedgerUnavailable` if another process may be the writer by now."""
+    """Raises `LedgerUnavailable` if another process may be the writer by now, or the database does not respond."""
 
 
 class LedgerStore(Protocol):
@@ -52,8 +52,11 @@ class LedgerStore(Protocol):
         """Open a snapshot without loading its logs, which takes milliseconds."""
         ...
 
-    def connect_fiscal(self) -> FiscalConnection:
-        """Return a connection for the fiscal agent or its acknowledgements, which opens on first use."""
+    def connect_fiscal(self, *, allows_read_only: bool = False) -> FiscalConnection:
+        """Return a connection for the fiscal agent or its acknowledgements, which opens on first use.
+
+        `allows_read_only` accepts a read-only server if there is no other.
+        """
         ...
 
     def contacts(self) -> dict[int, int]:

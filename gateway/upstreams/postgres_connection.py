@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
-import socket
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -17,6 +15,8 @@ from mesh.shell.system.files import read_secret_lines
 
 if TYPE_CHECKING:
     import psycopg
+
+    from gateway.upstreams.postgres_hosts import HostConnection
 
 CONNECT_S: Final = 10
 """The default time for connecting, divided among the hosts. libpq gives each at least 2 seconds."""
@@ -61,12 +61,16 @@ class InterruptibleConnection:
     """One connection in autocommit mode, which opens on first use and never reconnects.
 
     One thread may use it at a time; any thread may call :meth:`close`. `defaults` are libpq parameters.
+    `allows_read_only` accepts a read-only server if no host is writable.
     """
 
-    def __init__(self, address: PostgresAddress, defaults: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, address: PostgresAddress, defaults: Mapping[str, str] | None = None, *, allows_read_only: bool = False
+    ) -> None:
         self._address = address
         self._defaults = defaults or {}
-        self._connection: psycopg.Connection[Any] | None = None
+        self._allows_read_only = allows_read_only
+        self._connection: HostConnection | None = None
         self._lock = threading.Lock()
         self._users = 0
         self._is_closed = False
@@ -79,8 +83,20 @@ class InterruptibleConnection:
     def is_broken(self) -> bool:
         return self._is_closed or (self._connection is not None and self._connection.closed)
 
+    def is_stale(self) -> bool:
+        """Return whether to replace the connection, after asking its server. Call this between transactions.
+
+        An idle connection may have timed out, and a pooler keeps it open after its server has died or was demoted.
+        """
+        if self.has_connected and not self.is_broken:
+            import psycopg  # noqa: PLC0415
+
+            with suppress(psycopg.Error), self.use() as connection:
+                connection.check_server()
+        return self.is_broken
+
     @contextmanager
-    def use(self) -> Iterator[psycopg.Connection[Any]]:
+    def use(self) -> Iterator[HostConnection]:
         """Yield the connection. Raises `psycopg.Error`, or `LocalError` as :func:`connection_parameters` does."""
         with self._lock:
             self._users += 1
@@ -98,30 +114,28 @@ class InterruptibleConnection:
             self._is_closed = True
             if self._connection is None:
                 return
-            if not self._users:
+            if self._users:
+                self._connection.interrupt()  # The last user frees the connection.
+            else:
                 self._connection.close()
-                return
-            import psycopg  # noqa: PLC0415
 
-            # Only the socket: a cancelled COMMIT would report success. The last user frees the connection.
-            with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
-                copy.shutdown(socket.SHUT_RDWR)
-
-    def _connect(self) -> psycopg.Connection[Any]:
+    def _connect(self) -> HostConnection:
         import psycopg  # noqa: PLC0415
+
+        from gateway.upstreams.postgres_hosts import connect  # noqa: PLC0415
 
         if self._connection is None and not self._is_closed:
             logging.getLogger("psycopg").setLevel(logging.ERROR)  # Its warnings would duplicate our errors.
             parameters = connection_parameters(self._address, self._defaults)
             try:
-                # Connection poolers may not support prepared statements.
-                self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+                self._connection = connect(parameters, allows_read_only=self._allows_read_only)
             except UnicodeError:
                 raise LocalError(f"{self._address} has an invalid host name") from None
-            self._prepare(self._connection)
+            if not self._is_closed:
+                self._prepare(self._connection)
         if self._connection is None or self._is_closed:
             raise psycopg.OperationalError("the connection was closed")
         return self._connection
 
-    def _prepare(self, connection: psycopg.Connection[Any]) -> None:
-        """Set up a new connection, without waiting for the server. Subclasses may override this."""
+    def _prepare(self, connection: HostConnection) -> None:
+        """Set up a new connection. Subclasses may override this."""

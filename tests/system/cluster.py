@@ -1,4 +1,4 @@
-"""Database clusters that run the files in deploy/ on loopback.
+"""Database clusters that run the files in deploy/, on loopback or on the hosts of a virtual LAN.
 
 The files are copied unchanged. Only addresses, paths and passwords differ from production, through each program's
 environment variables and PostgreSQL's `local.conf`.
@@ -10,23 +10,25 @@ import shutil
 import subprocess
 import tempfile
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 
 import psycopg
 
+from tests.conftest import unless_system
 from tests.programs import PATIENCE_S, TREE, free_tcp_ports
 from tests.system.daemons import Daemon, unprivileged
-from tests.system.postgres import PROGRAMS
+from tests.system.postgres import server_programs
 
 DEPLOY = TREE / "deploy"
 HOST = "127.0.0.1"
+SWITCH = "cluster"
 _POLL_S = 0.1
 
 
-def poll(condition):
+def poll(condition, seconds=2 * PATIENCE_S):
     """Return the first true result of `condition`. The pause leaves the processors to the servers."""
-    deadline = time.monotonic() + 2 * PATIENCE_S
+    deadline = time.monotonic() + seconds
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition did not come to hold"
         time.sleep(_POLL_S)
@@ -41,13 +43,15 @@ def read_environment_file(path):
 class Node:
     """One database machine."""
 
-    def __init__(self, cluster, name, ports):
+    def __init__(self, cluster, name, ports, host=None):
+        self.host, self.address = host, host.address if host else HOST
+        self.entered = host.namespace.entered if host else nullcontext
         self.cluster, self.name, self.directory = cluster, name, cluster.directory / name
         self.port, self.api_port, self.etcd_port, self.etcd_peer_port = ports
         self.data, self.certificate, self.key = (self.directory / file for file in ("data", "node.crt", "node.key"))
         self.daemons = {}
         cluster.callback(self._release_shared_memory)
-        cluster.run("sh", "make-certificate", name, HOST)
+        cluster.run("sh", "make-certificate", name, self.address)
         cluster.run("cp", "tapmesh.conf", "pg_hba.conf", "pg_ident.conf", name)
         (self.directory / "local.conf").write_text(
             f"ssl_cert_file = '{self.certificate}'\nssl_key_file = '{self.key}'\nunix_socket_directories = ''\n"
@@ -56,7 +60,9 @@ class Node:
         )
 
     def start(self, name, command, environment=None):
-        self.daemons[name] = self.cluster.enter_context(Daemon(command, self.directory / f"{name}.log", environment))
+        with self.entered():
+            daemon = Daemon(command, self.directory / f"{name}.log", environment)
+        self.daemons[name] = self.cluster.enter_context(daemon)
 
     def kill(self):
         for daemon in self.daemons.values():
@@ -64,11 +70,12 @@ class Node:
         self._release_shared_memory()
 
     def superuser_address(self, database="postgres"):
-        return f"postgresql://postgres:{self.cluster.superuser_password}@{HOST}:{self.port}/{database}"
+        return f"postgresql://postgres:{self.cluster.superuser_password}@{self.address}:{self.port}/{database}"
 
     def query(self, statement):
         """Return the rows of a statement, or None if the server does not answer."""
         with (
+            self.entered(),
             suppress(psycopg.OperationalError),
             psycopg.connect(self.superuser_address(), autocommit=True, connect_timeout=2) as connection,
         ):
@@ -85,12 +92,13 @@ class Node:
 class Cluster(ExitStack):
     """What both kinds of cluster share. Leaving the `with` block kills the servers and deletes their files."""
 
-    def __init__(self, require_program):
+    def __init__(self, require_program, lan=None):
         super().__init__()
+        self.lan = lan
         for program in ("pg_lsclusters", "openssl", "setpriv"):
             require_program(program)
         self.require_program = require_program
-        self.programs = max(PROGRAMS.glob("*/bin"), key=lambda path: int(path.parent.name))
+        self.programs = server_programs()
         self.password, self.superuser_password = secrets.token_hex(12), secrets.token_hex(12)
         self.nodes = []
 
@@ -103,7 +111,9 @@ class Cluster(ExitStack):
         for file in (*(DEPLOY / "postgresql").iterdir(), DEPLOY / "patroni" / "config.yml"):
             shutil.copy(file, self.directory)
         ports = free_tcp_ports(4 * count)
-        self.nodes = [Node(self, f"db{index + 1}", ports[index::count]) for index in range(count)]
+        for index in range(count):
+            name = f"db{index + 1}"
+            self.nodes.append(Node(self, name, ports[index::count], self.lan and self.lan.host(name, SWITCH)))
 
     def run(self, *command, stdin="", environment=None):
         """Run a command as the database's user, and return its output."""
@@ -128,12 +138,15 @@ class Cluster(ExitStack):
         return poll(lambda: next((node for node in self.nodes if node.query(has_replica)), None))
 
     def create_database(self):
-        address = self.primary().superuser_address()
-        self.run(self.programs / "psql", address, "--file=setup.sql", stdin=f"{self.password}\n" * 2)
+        primary = self.primary()
+        with primary.entered():
+            self.run(
+                self.programs / "psql", primary.superuser_address(), "--file=setup.sql", stdin=f"{self.password}\n" * 2
+            )
 
     @property
     def hosts(self):
-        return ",".join(f"{HOST}:{node.port}" for node in self.nodes)
+        return ",".join(f"{node.address}:{node.port}" for node in self.nodes)
 
     def address(self):
         """Return the `ledger` setting, which names every node."""
@@ -180,16 +193,33 @@ class PatroniCluster(Cluster):
         self.create_nodes(3)
         for node in self.nodes:
             self.start_node(node)
-        poll(lambda: len(self.primary().query("SELECT FROM pg_stat_replication WHERE state = 'streaming'") or ()) == 2)
+        self.roles()
         self.create_database()
+
+    def roles(self):
+        """Wait until both replicas follow the primary. Return it, the synchronous replica and the other one."""
+        query = "SELECT application_name, sync_state FROM pg_stat_replication WHERE state = 'streaming' ORDER BY 2 DESC"
+        by_name = {node.name: node for node in self.nodes}
+
+        def find():
+            primary = self.primary()
+            replicas = [(by_name[name], state) for name, state in primary.query(query) or () if name in by_name]
+            return len(replicas) == 2 and replicas[0][1] == "sync" and (primary, replicas[0][0], replicas[1][0])
+
+        return poll(find, 5 * PATIENCE_S)  # A former primary recovers and rewinds first.
 
     def start_node(self, node):
         self.start_etcd(node)
-        node.start("patroni", [self.require_program("patroni"), "../config.yml"], self.patroni_environment(node))
+        patroni = self.require_program("patroni")
+        check = subprocess.run(
+            ["sh", DEPLOY / "patroni/check-version", patroni], capture_output=True, text=True, check=False
+        )
+        unless_system(has=check.returncode == 0, lacking=check.stderr.strip())
+        node.start("patroni", [patroni, "../config.yml"], self.patroni_environment(node))
 
     def start_etcd(self, node):
-        client, peer = f"https://{HOST}:{node.etcd_port}", f"https://{HOST}:{node.etcd_peer_port}"
-        members = (f"{member.name}=https://{HOST}:{member.etcd_peer_port}" for member in self.nodes)
+        client, peer = f"https://{node.address}:{node.etcd_port}", f"https://{node.address}:{node.etcd_peer_port}"
+        members = (f"{member.name}=https://{member.address}:{member.etcd_peer_port}" for member in self.nodes)
         local = {
             "ETCD_NAME": node.name,
             "ETCD_DATA_DIR": node.directory / "etcd",
@@ -207,13 +237,13 @@ class PatroniCluster(Cluster):
     def patroni_environment(self, node):
         local = {
             "NAME": node.name,
-            "ETCD3_HOSTS": ",".join(f"{HOST}:{member.etcd_port}" for member in self.nodes),
+            "ETCD3_HOSTS": ",".join(f"{member.address}:{member.etcd_port}" for member in self.nodes),
             "POSTGRESQL_BIN_DIR": self.programs,
             "POSTGRESQL_CONFIG_DIR": node.directory,
             "POSTGRESQL_DATA_DIR": node.data,
             "POSTGRESQL_PGPASS": node.directory / "pgpass",
-            **dict.fromkeys(("POSTGRESQL_LISTEN", "POSTGRESQL_CONNECT_ADDRESS"), f"{HOST}:{node.port}"),
-            **dict.fromkeys(("RESTAPI_LISTEN", "RESTAPI_CONNECT_ADDRESS"), f"{HOST}:{node.api_port}"),
+            **dict.fromkeys(("POSTGRESQL_LISTEN", "POSTGRESQL_CONNECT_ADDRESS"), f"{node.address}:{node.port}"),
+            **dict.fromkeys(("RESTAPI_LISTEN", "RESTAPI_CONNECT_ADDRESS"), f"{node.address}:{node.api_port}"),
             **dict.fromkeys(("SUPERUSER_PASSWORD", "REPLICATION_PASSWORD", "REWIND_PASSWORD"), self.superuser_password),
             **dict.fromkeys(("ETCD3_CACERT", "RESTAPI_CAFILE", "CTL_CACERT"), self.authority),
             **dict.fromkeys(("REPLICATION_SSLROOTCERT", "REWIND_SSLROOTCERT"), self.authority),
@@ -225,7 +255,9 @@ class PatroniCluster(Cluster):
 
     def patronictl(self, *arguments):
         environment = self.patroni_environment(self.nodes[0])
-        return self.run("patronictl", "--config-file=config.yml", *arguments, environment=environment)
+        return self.run(
+            self.require_program("patronictl"), "--config-file=config.yml", *arguments, environment=environment
+        )
 
     def kill_primary(self):
         self.primary().kill()

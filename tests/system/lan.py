@@ -14,6 +14,7 @@ input closes, and the kernel kills programs when their parent exits.
 
 from __future__ import annotations
 
+import ctypes
 import json
 import shutil
 import subprocess
@@ -28,6 +29,17 @@ from tests.programs import Program
 NEEDED: Final = ("ip", "tc", "unshare", "nsenter", "setpriv")
 PATIENCE_S: Final = 20
 INTERFACE: Final = "eth0"
+_DROP_ALL: Final = f"""
+table inet partition {{
+    chain input {{ type filter hook input priority 0; iifname "{INTERFACE}" drop; }}
+    chain output {{ type filter hook output priority 0; oifname "{INTERFACE}" drop; }}
+}}
+"""
+
+
+def _set_namespace(file):
+    if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), 0):
+        raise OSError(ctypes.get_errno(), "setns failed")
 
 
 class Namespace:
@@ -49,6 +61,16 @@ class Namespace:
     def inside(self) -> tuple[str, ...]:
         """A prefix that runs a command in this namespace, and kills it when its parent exits."""
         return ("nsenter", f"--net=/proc/{self.pid}/ns/net", "setpriv", "--pdeathsig", "KILL")
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Move this thread into the namespace. Sockets, processes and threads that the block creates stay there."""
+        with Path("/proc/thread-self/ns/net").open("rb") as home, Path(f"/proc/{self.pid}/ns/net").open("rb") as target:
+            _set_namespace(target)
+            try:
+                yield
+            finally:
+                _set_namespace(home)
 
     def ip(self, *batch: str) -> None:
         """Run a batch of `ip` subcommands."""
@@ -92,6 +114,16 @@ class Host:
     def program(self, command: str, *arguments: str | Path) -> Program:
         """Start a command on this host."""
         return Program("tests.system.inside:enter", *self.namespace.inside, "--", command, *arguments)
+
+    @contextmanager
+    def partitioned(self) -> Iterator[None]:
+        """Silently drop all of the host's packets during the block, with nftables. Its link stays up."""
+        nft = [*self.namespace.inside, "nft", "--file", "-"]
+        subprocess.run(nft, input=_DROP_ALL, text=True, check=True, timeout=PATIENCE_S)
+        try:
+            yield
+        finally:
+            subprocess.run(nft, input="delete table inet partition\n", text=True, check=True, timeout=PATIENCE_S)
 
     def take_address(self, address: str) -> None:
         """Replace the IPv4 address, as a new DHCP lease would."""

@@ -21,15 +21,22 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import quote
 
 import psycopg
 
 from tests.ondisk.event import wait_until
 from tests.system.daemons import unprivileged
 
-PROGRAMS: Final = Path("/usr/lib/postgresql")
 OWNER: Final = "owner"
 DATABASE: Final = "shop"
+
+
+def server_programs() -> Path:
+    """Return the directory that TAPMESH_TEST_POSTGRES_BIN names, or else that of Debian's newest PostgreSQL."""
+    if chosen := os.environ.get("TAPMESH_TEST_POSTGRES_BIN"):
+        return Path(chosen)
+    return max(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: int(path.parent.name))
 
 
 def _accepts_connections(path: Path) -> bool:
@@ -43,8 +50,7 @@ class Server:
     def __init__(self, directory: Path, primary: Server | None = None) -> None:
         self._directory = directory
         self._data = directory / "data"
-        newest = max(PROGRAMS.iterdir(), key=lambda path: int(path.name) if path.name.isdigit() else 0)
-        self._programs = newest / "bin"
+        self._programs = server_programs()
         self._user = unprivileged()
         if self._user:
             os.chown(directory, self._user["user"], self._user["group"])
@@ -59,6 +65,10 @@ class Server:
 
     def address(self, user: str = OWNER, database: str = DATABASE) -> str:
         return f"postgresql://{user}@/{database}?host={self._directory}"
+
+    def host(self, port: int = 5432) -> str:
+        """Return the server, or with 6432 its PgBouncer, as an item in an address's list of hosts."""
+        return f"{quote(str(self._directory), safe='')}:{port}"
 
     def start(self) -> None:
         """Start the server, and wait until it accepts connections."""

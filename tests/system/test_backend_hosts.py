@@ -1,7 +1,6 @@
 """The PostgreSQL backend with several listed hosts, and with a password from a mounted file."""
 
 import socket
-from urllib.parse import quote
 
 import pytest
 import trio
@@ -17,14 +16,10 @@ __all__ = ["server"]
 pytestmark = pytest.mark.full
 
 
-def host_of(server):
-    return f"{quote(server.address().partition('host=')[2], safe='')}:5432"
-
-
 @pytest.mark.proves("C7")
 async def test_delivery_follows_the_primary_from_one_listed_host_to_the_other(server, tmp_path):
     with server.replica() as replica:
-        async with gateway(tmp_path / "a", f"postgresql://owner@{host_of(replica)},{host_of(server)}/shop") as gate:
+        async with gateway(tmp_path / "a", f"postgresql://owner@{replica.host()},{server.host()}/shop") as gate:
             await gate.deliver(1, 2)
             replica.lag()
             await gate.deliver(3)
@@ -39,6 +34,24 @@ async def test_delivery_follows_the_primary_from_one_listed_host_to_the_other(se
             assert len(gate.noticed(BackendRolledBack)) == 1 and await gate.worker.dead_letter_ids() == []
 
 
+async def test_delivery_follows_the_primary_behind_a_pgbouncer_on_each_host(server, require_program):
+    with (
+        server.replica() as replica,
+        server.pgbouncer(require_program, "owner"),
+        replica.pgbouncer(require_program, "owner"),
+    ):
+        for hosts in ((replica, server), (server, replica)):
+            address = f"postgresql://owner@{','.join(host.host(6432) for host in hosts)}/shop?connect_timeout=4"
+            table = PostgresBackend(parse_postgres_address(address))
+            assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
+            if hosts[0] is server:
+                server.stop()
+                replica.execute("SELECT pg_promote()")
+                assert (await tell(table, tap("b", 400))).kind is DeliveryStatus.ACCEPTED
+                assert replica.execute("SELECT count(*) FROM tapmesh_tap WHERE amount = 400") == [(1,)]
+            await table.close()
+
+
 async def test_time_spent_on_a_silent_host_does_not_count_towards_the_batch(server, nursery, mock_clock):
     async def stall(listener):
         connection, _ = await trio.to_thread.run_sync(listener.accept)
@@ -48,7 +61,7 @@ async def test_time_spent_on_a_silent_host_does_not_count_towards_the_batch(serv
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         nursery.start_soon(stall, silent)
-        hosts = f"127.0.0.1:{silent.getsockname()[1]},{host_of(server)}"
+        hosts = f"127.0.0.1:{silent.getsockname()[1]},{server.host()}"
         table = PostgresBackend(parse_postgres_address(f"postgresql://owner@{hosts}/shop"))
         assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
         await table.close()

@@ -25,7 +25,7 @@ from tests.ondisk.event import wait_until
 from tests.programs import run_ok, unwrap
 from tests.system.commands import SETTLEMENT
 from tests.system.deployment import start_settlement, stop, use_database
-from tests.system.postgres import postgres
+from tests.system.postgres import postgres, server_programs
 from tests.system.test_fiscal import World
 
 
@@ -164,11 +164,11 @@ def test_running_agent_follows_a_migration(tmp_path, stack, database_address):
 
 @pytest.mark.full
 @pytest.mark.parametrize("method", ["SQLite", "migrate", "pg_dump"])
-def test_running_agent_survives_a_restore(tmp_path, stack, database_address, require_program, method):
+def test_running_agent_survives_a_restore(tmp_path, stack, database_address, method):
     site, backup = Site(tmp_path, stack, None if method == "SQLite" else database_address), tmp_path / "backup"
     agent = site.start_agent()
     if method == "pg_dump":
-        subprocess.run([require_program("pg_dump"), "-Fc", "--file", backup, database_address], check=True)
+        subprocess.run([server_programs() / "pg_dump", "-Fc", "--file", backup, database_address], check=True)
     else:
         run_ok(SETTLEMENT, "backup", backup, "--dir", site.settlement)
     site.sell_and_follow(agent)
@@ -184,7 +184,7 @@ def test_running_agent_survives_a_restore(tmp_path, stack, database_address, req
         site.sql("DROP SCHEMA {schema} CASCADE")
         while "no ledger" not in agent.until("standby")["reason"]:
             pass
-        subprocess.run([require_program("pg_restore"), "--dbname", database_address, backup], check=True)
+        subprocess.run([server_programs() / "pg_restore", "--dbname", database_address, backup], check=True)
         site.sql("UPDATE {schema}.lease SET expires = now()")  # Saves waiting for the leases in the dump.
     site.serve()
     site.arrives(LogWriter(site.venue.device("late", Role.READER), Lane.CONTROL))

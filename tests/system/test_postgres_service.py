@@ -26,7 +26,7 @@ from tests.system.deployment import (
     stop,
     use_database,
 )
-from tests.system.postgres import postgres
+from tests.system.postgres import postgres, server_programs
 
 
 def failure(code, *arguments):
@@ -99,13 +99,13 @@ def test_failed_migration_changes_nothing(event, database_address):
 
 @pytest.mark.full
 @pytest.mark.parametrize("method", ["backup", "backup to SQLite", "pg_dump"])
-def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, database_address, require_program, method):
+def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, database_address, method):
     home, backup = event.directory / "settlement", event.directory / "backup"
     use_database(home, database_address)
     run_ok(SETTLEMENT, "migrate", "--dir", home)
     event.open()
     if method == "pg_dump":
-        subprocess.run([require_program("pg_dump"), "-Fc", "--file", backup, database_address], check=True)
+        subprocess.run([server_programs() / "pg_dump", "-Fc", "--file", backup, database_address], check=True)
     else:
         run_ok(SETTLEMENT, "backup", backup, "--dir", home)
     event.tap("order beer", "ntag213")
@@ -118,7 +118,9 @@ def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, databas
             assert "add --replace" in failure(2, "migrate", "--dir", home, "--from", backup)
             run_ok(SETTLEMENT, "migrate", "--dir", home, "--from", backup, "--replace")
         elif method == "pg_dump":
-            subprocess.run([require_program("pg_restore"), "--clean", "--dbname", database_address, backup], check=True)
+            subprocess.run(
+                [server_programs() / "pg_restore", "--clean", "--dbname", database_address, backup], check=True
+            )
             admin.execute("UPDATE {schema}.lease SET expires = now()")
         else:
             (home / "device.toml").unlink()
@@ -199,6 +201,22 @@ def test_service_waits_for_a_database_that_is_down(home, require_program):
 
 
 @pytest.mark.full
+def test_last_replica_serves_reports_and_backups(event, require_program):
+    home = event.directory / "settlement"
+    with postgres(require_program) as server, server.replica() as replica:
+        use_database(home, f"postgresql://owner@{replica.host()},{server.host()}/shop")
+        run_ok(SETTLEMENT, "migrate", "--dir", home)
+        assert not run(SETTLEMENT, "show", "--dir", home).stderr
+        before = reports(home)
+        ((position,),) = server.execute("SELECT pg_current_wal_flush_lsn()")
+        wait_until(lambda: replica.execute(f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == [(True,)])
+        server.stop()
+        assert reports(home) == before
+        backup = run(SETTLEMENT, "backup", event.directory / "backup", "--dir", home)
+        assert backup.returncode == 0 and "read from a replica" in backup.stderr
+
+
+@pytest.mark.full
 def test_doctor_checks_that_commits_are_durable(home, require_program):
     def diagnosis():
         checks = json.loads(run(TAPMESH, "doctor", "--dir", home, "--json").stdout)["checks"]
@@ -208,13 +226,17 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
     with postgres(require_program) as server:
         use_database(home, server.address())
         results = [diagnosis()]
-        for setting in ("fsync = on", "synchronous_standby_names = 'replica'"):
+        for setting in ("fsync = on", "synchronous_standby_names = '*'"):
             server.execute(f"ALTER SYSTEM SET {setting}")
             server.stop()
             server.start()
             results.append(diagnosis())
+        assert "a synchronous replica is not connected" in results[-1][1]
+        with server.replica():
+            wait_until(lambda: server.execute("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
+            results.append(diagnosis())
     results.append(diagnosis())
-    assert [verdict for verdict, _ in results] == ["bad", "remark", "good", "bad"]
+    assert [verdict for verdict, _ in results] == ["bad", "remark", "bad", "good", "bad"]
     assert "is not available" in results[-1][1]
 
 

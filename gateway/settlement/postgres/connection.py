@@ -1,22 +1,25 @@
 """A connection to one venue's schema, which translates psycopg's errors.
 
-Statements name the schema as ``{schema}``. No state outlives a transaction, as PgBouncer's transaction mode requires.
+Statements name the schema as ``{schema}``. No state outlives a transaction behind a pooler, as PgBouncer's transaction
+mode requires. The server's time limits are disabled, and :class:`StallDetector` ends a wait that makes no progress.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias, TypeVar
 
 import psycopg
 import trio
 
+from gateway.settlement.postgres.stalls import UNRESPONSIVE_S, StallDetector
 from gateway.settlement.rows import LedgerUnavailable
 from gateway.upstreams.postgres import parse_postgres_address
 from gateway.upstreams.postgres_connection import InterruptibleConnection, describe_error
+from gateway.upstreams.postgres_hosts import HostConnection
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.redaction import redact_address
 
@@ -30,6 +33,13 @@ _DEFAULTS: Final = {
     "keepalives_interval": "2",
     "tcp_user_timeout": "15000",
 }
+_DISABLE_TIMEOUTS: Final = """
+SELECT set_config(name, '0', {is_local}) FROM unnest(ARRAY[
+    'statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout',
+    'idle_session_timeout'
+]) AS name WHERE current_setting(name, true) IS NOT NULL
+"""
+"""Reports, rebuilds and restores take long, and quiet periods too. Older servers lack some of these settings."""
 _TRANSIENT: Final = ("08", "25", "40", "53", "55", "57", "58")
 """SQLSTATE classes that may pass: connection, read-only or timed-out transaction, resources, locks, shutdown, I/O."""
 _REFUSED_LOGIN: Final = re.compile(r"authentication failed|no password supplied|pg_hba\.conf|\" does not exist")
@@ -61,8 +71,8 @@ class Session(InterruptibleConnection):
     privilege, and `StorageError` otherwise.
     """
 
-    def __init__(self, database: VenueDatabase) -> None:
-        super().__init__(parse_postgres_address(database.address), _DEFAULTS)
+    def __init__(self, database: VenueDatabase, *, allows_read_only: bool = False) -> None:
+        super().__init__(parse_postgres_address(database.address), _DEFAULTS, allows_read_only=allows_read_only)
         self.database = database
         self._warnings: list[str] = []
 
@@ -87,6 +97,25 @@ class Session(InterruptibleConnection):
             copy.set_types(types)
             yield from copy.rows()
 
+    def begin(self, mode: str, then: str = "") -> list[Row]:
+        """Begin a transaction without the server's time limits. Run `then` in the same round trip, for its rows."""
+        no_limits = _DISABLE_TIMEOUTS.format(is_local=True) if self.server_connection().is_pooled else ""
+        return self.execute(f"BEGIN ISOLATION LEVEL {mode}; {no_limits}; {then}")
+
+    def reading(self) -> AbstractContextManager[None]:
+        """Return the context for a query that may be slow. Only the writer runs these outside a transaction."""
+        return nullcontext()
+
+    def server_connection(self) -> HostConnection:
+        """Connect if necessary, and return the connection to inspect it."""
+        with self._translating_errors(), self.use() as connection:
+            return connection
+
+    def check_responsive(self) -> None:
+        """Raise `LedgerUnavailable` if a statement has had no response for long. Any thread may call this."""
+        if self._connection is not None and self._connection.silence_s > UNRESPONSIVE_S:
+            raise LedgerUnavailable(f"{self.database} has been running one statement for over {UNRESPONSIVE_S:.0f} s")
+
     def commit(self) -> None:
         """Commit, and raise if the synchronous standby may lack the transaction.
 
@@ -103,9 +132,13 @@ class Session(InterruptibleConnection):
 
     @contextmanager
     def cursor(self) -> Iterator[psycopg.Cursor[Row]]:
+        with self._translating_errors(), self.use() as connection, connection.cursor() as cursor:
+            yield cursor
+
+    @contextmanager
+    def _translating_errors(self) -> Iterator[None]:
         try:
-            with self.use() as connection, connection.cursor() as cursor:
-                yield cursor
+            yield
         except psycopg.Error as error:
             raise self._translate(error) from error
         except LocalError as error:
@@ -125,8 +158,11 @@ class Session(InterruptibleConnection):
             self.close()
             raise
 
-    def _prepare(self, connection: psycopg.Connection[Row]) -> None:
+    def _prepare(self, connection: HostConnection) -> None:
         connection.add_notice_handler(self._on_notice)
+        connection.is_stalled = StallDetector(connection.parameters, connection.server.pid, self.database.schema)
+        if not connection.is_pooled:
+            connection.execute(_DISABLE_TIMEOUTS.format(is_local=False).encode())
 
     def _on_notice(self, notice: psycopg.errors.Diagnostic) -> None:
         if notice.severity_nonlocalized == "WARNING":

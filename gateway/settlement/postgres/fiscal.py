@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from typing import Final
 
@@ -14,7 +14,7 @@ from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.lease import LEASE_S, Lease
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
-from gateway.settlement.postgres.transactions import BEGIN_SNAPSHOT
+from gateway.settlement.postgres.transactions import SNAPSHOT
 from gateway.settlement.rows import LedgerRows
 from mesh.core.fiscal_mark import FiscalMark
 
@@ -39,8 +39,9 @@ def write_acks(session: Session, acks: Sequence[FiscalMark]) -> None:
 class PostgresFiscalConnection:
     """Implements :class:`gateway.settlement.fiscal_connection.FiscalConnection`. Reconnects after a failure."""
 
-    def __init__(self, database: VenueDatabase) -> None:
-        self._database, self._session = database, Session(database)
+    def __init__(self, database: VenueDatabase, *, allows_read_only: bool = False) -> None:
+        self._new_session = partial(Session, database, allows_read_only=allows_read_only)
+        self._session = self._new_session()
         self._lease = Lease(database, FISCAL_LEASE)
         self._has_ledger = False
 
@@ -48,7 +49,7 @@ class PostgresFiscalConnection:
     def snapshot(self) -> Iterator[LedgerRows | None]:
         with self._connected() as session:
             self._has_ledger = self._has_ledger or has_ledger(session)
-            session.execute(BEGIN_SNAPSHOT)
+            session.begin(SNAPSHOT)
             yield PostgresRows(session) if self._has_ledger else None
             session.execute("COMMIT")
 
@@ -68,7 +69,7 @@ class PostgresFiscalConnection:
         try:
             with storage_errors_as_unavailable():
                 await lease.acquire(on_waiting, creates_ledger=creates_ledger)
-            with self._connected() as session:
+            with storage_errors_as_unavailable(), closing(self._new_session()) as session:
                 ((history,),) = await session.run(partial(session.execute, _HISTORY), LEASE_S)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_keep, lease)
@@ -82,9 +83,9 @@ class PostgresFiscalConnection:
 
     @contextmanager
     def _connected(self) -> Iterator[Session]:
-        if self._session.is_broken:
+        if self._session.is_stale():
             self._session.close()
-            self._session, self._has_ledger = Session(self._database), False
+            self._session, self._has_ledger = self._new_session(), False
         session = self._session
         try:
             with storage_errors_as_unavailable():

@@ -48,6 +48,10 @@ def read_details(session: Session, name: str) -> dict[str, Any]:
     return dict(details)
 
 
+def _process_name(holder: str) -> str:
+    return holder.rpartition(" (")[0]
+
+
 def _require_ledger(session: Session) -> None:
     if not has_ledger(session):
         raise LedgerUnavailable(f"this venue has no ledger in {session.database} yet")
@@ -121,13 +125,21 @@ class Lease:
             raise
         if is_expired or holder == self._holder:  # The row is locked by a commit in progress.
             raise LedgerUnavailable(f"a takeover is in progress, or {self._database} waits for a synchronous standby")
-        process = str(holder).rpartition(" (")[0]
+        self._require_same_identity(holder, identity)
+        return _process_name(holder)
+
+    def check_holder(self, session: Session) -> None:
+        """Raise `LocalError` if a process with another identity has the lease now."""
+        query = "SELECT holder, identity FROM {schema}.lease WHERE name = %s AND expires > clock_timestamp()"
+        for holder, identity in session.execute(query, (self._name,)):
+            self._require_same_identity(holder, identity)
+
+    def _require_same_identity(self, holder: str, identity: str) -> None:
         if identity and self.identity and identity != self.identity:
             raise LocalError(
-                f"{process} uses this ledger as {identity}, but this directory is {self.identity}. Nothing was "
-                f"started: a standby must run on a copy of the active service's directory"
+                f"{_process_name(holder)} uses this ledger as {identity}, but this directory is {self.identity}. "
+                f"Nothing was started: a standby must run on a copy of the active service's directory"
             )
-        return process
 
     async def keep(self) -> NoReturn:
         """Renew the lease until cancelled, or raise `LedgerUnavailable`."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.settlement.database import BACKUP_EPOCH
+from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.rebuild import POSTING_RULES_VERSION
@@ -29,15 +30,19 @@ def load_ledger(
     A new epoch begins if `new_epoch` is set, or if the schema was restored from a dump.
     """
     rows = PostgresRows(session)
-    if any(rules.number > POSTING_RULES_VERSION for rules in rows.held(RulesRow)):
-        # Otherwise an old standby and an upgraded one would rebuild the ledger at every takeover.
-        raise LocalError(
-            f"a newer version of tapmesh has posted the ledger in {session.database}. Nothing was changed: upgrade "
-            f"tapmesh on this machine"
-        )
+    require_known_rules(rows, session.database)
     if new_epoch or rows.epoch == BACKUP_EPOCH or session.execute(_RESTORED):
         rows.begin_epoch()
     ledger = VenueLedger(rows, root)
     if ledger.needs_rebuild:
         ledger.book_anew(progress)
     return ledger
+
+
+def require_known_rules(rows: PostgresRows, database: VenueDatabase) -> None:
+    """Refuse newer posting rules. An old standby and an upgraded one would rebuild the ledger at every takeover."""
+    if any(rules.number > POSTING_RULES_VERSION for rules in rows.held(RulesRow)):
+        raise LocalError(
+            f"a newer version of tapmesh has posted the ledger in {database}. Nothing was changed: upgrade "
+            f"tapmesh on this machine"
+        )

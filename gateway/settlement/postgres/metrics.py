@@ -8,7 +8,7 @@ from typing import Final
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from mesh.shell.monitoring.samples import Metric, Sample
 
-REPLICAS: Final = Metric("tapmesh_database_replicas", "Replication connections of the ledger's database server.")
+REPLICAS: Final = Metric("tapmesh_database_replicas", "Replicas connected to the ledger's database server.")
 SYNCHRONOUS_REPLICAS: Final = Metric("tapmesh_database_synchronous_replicas", "Replicas that commits wait for.")
 REPLICATION_LAG: Final = Metric("tapmesh_database_replication_lag_seconds", "The largest replay lag of any replica.")
 
@@ -17,7 +17,12 @@ _REPLICATION: Final = """
 SELECT pg_has_role('pg_read_all_stats', 'USAGE'), count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')),
     coalesce(extract(epoch FROM max(replay_lag)), 0)::float8
 FROM pg_stat_replication
+WHERE pid IN (SELECT pid FROM pg_stat_activity WHERE datid IS NULL) AND CASE
+    WHEN state IS NULL THEN application_name !~ '^(pg_basebackup|pg_receivewal|barman_)' ELSE replay_lsn IS NOT NULL
+END
 """
+"""Logical subscribers connect to a database. Backups and WAL archivers replay nothing; if the role may not see that,
+their names must do."""
 
 
 class ReplicationCollector:
@@ -26,7 +31,7 @@ class ReplicationCollector:
 
     async def collect(self) -> list[Sample]:
         """Return the samples. Without `pg_read_all_stats`, a role sees the replicas but not their state."""
-        if self._session.is_broken:
+        if await self._session.run(self._session.is_stale, _TIMEOUT_S):
             self._session.close()
             self._session = Session(self._session.database)
         rows = await self._session.run(partial(self._session.execute, _REPLICATION), _TIMEOUT_S)

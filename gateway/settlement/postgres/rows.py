@@ -93,14 +93,16 @@ class PostgresRows:
 
     def _run(self, statement: str, *values: object) -> list[Row]:
         self._buffer.flush()
-        return self._session.execute(statement, values)
+        with self._session.reading():
+            return self._session.execute(statement, values)
 
     def _column(self, query: str, *values: object) -> list[Any]:
         return [value for (value,) in self._run(query, *values)]
 
     def _look_up(self, lookup: queries.Lookup, keys: Collection[Row]) -> list[Row]:
         self._buffer.flush()
-        return lookup.run(self._session, keys)
+        with self._session.reading():
+            return lookup.run(self._session, keys)
 
     # -- Prefetching -----------------------------------------------------------------------------------------------
 
@@ -183,7 +185,8 @@ class PostgresRows:
     def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
         if self._buffer.has_upserts(tables.SUMS):  # Otherwise an upload's writes can all wait for its commit.
             self._buffer.flush()
-        found = queries.SUMS.run(self._session, [(wristband,) for wristband in cards])
+        with self._session.reading():
+            found = queries.SUMS.run(self._session, [(wristband,) for wristband in cards])
         return [(wristband, amounts, seen) for wristband, *amounts, seen in found]
 
     def write_sums(self, sums: Iterable[rows.WristbandSums]) -> None:

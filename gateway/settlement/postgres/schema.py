@@ -13,8 +13,12 @@ from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError
 
 SCHEMA_VERSION: Final = 1
-_BEGIN: Final = """
-BEGIN ISOLATION LEVEL READ COMMITTED;
+LEDGER_TABLES: Final = (
+    "log log_size head entry set_aside revocation forked refused_fork question shop_order rules "
+    "tap abort claim sums line conflict taken"
+).split()
+"""The tables that SQLite has too."""
+_LOCK: Final = """
 SET LOCAL lock_timeout = '5s'; SET LOCAL idle_in_transaction_session_timeout = '5s';
 SELECT pg_advisory_xact_lock(hashtext('{schema}'))
 """
@@ -42,20 +46,25 @@ def create_ledger(session: Session) -> None:
     """Create an empty ledger unless the venue has one. Several processes may try at once."""
     if has_ledger(session):
         return
+    session.begin("READ COMMITTED", _LOCK)
+    if not has_ledger(session):
+        create_tables(session)
+    session.commit()
+
+
+def create_tables(session: Session) -> None:
+    """Create an empty ledger in the open transaction."""
     ((encoding,),) = session.execute("SHOW server_encoding")
     if encoding not in {"UTF8", "SQL_ASCII"}:
         raise LocalError(
             f"{session.database} has the encoding {encoding}, which cannot store every name. Nothing was changed: "
             f"create the database with ENCODING 'UTF8'"
         )
-    session.execute(_BEGIN)
-    if not has_ledger(session):
-        # IF NOT EXISTS would need the privilege to create schemas even if an administrator has created this one.
-        if not session.execute("SELECT 1 FROM pg_namespace WHERE nspname = '{schema}'"):
-            session.execute("CREATE SCHEMA {schema}")
-        session.execute(files(__package__).joinpath("schema.sql").read_text(encoding="utf-8"))
-        session.execute(
-            "INSERT INTO {schema}.store VALUES (%s, %s, %s, '{schema}.store'::regclass)",
-            (SCHEMA_VERSION, session.database.venue_id, secrets.token_bytes(STORE_EPOCH_BYTES)),
-        )
-    session.commit()
+    # IF NOT EXISTS would need the privilege to create schemas even if an administrator has created this one.
+    if not session.execute("SELECT 1 FROM pg_namespace WHERE nspname = '{schema}'"):
+        session.execute("CREATE SCHEMA {schema}")
+    session.execute(files(__package__).joinpath("schema.sql").read_text(encoding="utf-8"))
+    session.execute(
+        "INSERT INTO {schema}.store VALUES (%s, %s, %s, '{schema}.store'::regclass)",
+        (SCHEMA_VERSION, session.database.venue_id, secrets.token_bytes(STORE_EPOCH_BYTES)),
+    )

@@ -6,17 +6,18 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import trio
 
 from gateway.settlement.contacts import ContactLog, decode_contacts, encode_contacts
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.postgres.connection import VenueDatabase
+from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
-from gateway.settlement.postgres.ledger import load_ledger
+from gateway.settlement.postgres.ledger import load_ledger, require_known_rules
 from gateway.settlement.postgres.metrics import ReplicationCollector
+from gateway.settlement.postgres.rehearsal import Rehearsal, rehearse_activation
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import Snapshot, WriterSession
@@ -29,13 +30,6 @@ from mesh.errors import LocalError
 from mesh.shell.monitoring.monitor import Monitor
 
 SETTLEMENT_LEASE: Final = "settlement"
-
-
-class Durability(NamedTuple):
-    """The server's settings that decide what a commit survives."""
-
-    syncs_disk: bool
-    waits_for_replica: bool
 
 
 class PostgresStore:
@@ -58,12 +52,21 @@ class PostgresStore:
         with closing(Snapshot(self.database)) as snapshot:
             return has_ledger(snapshot)
 
-    def durability(self) -> Durability:
-        query = "SELECT current_setting('fsync')::bool, current_setting('synchronous_standby_names') <> ''"
-        with closing(Snapshot(self.database)) as snapshot:
-            return Durability(*snapshot.execute(query)[0])
+    def rehearse(self, service: DeviceCertificate) -> Rehearsal:
+        """Raise the error that would keep `service` from becoming active. Changes nothing."""
+
+        def check_ledger(session: Session) -> None:
+            self._lease.check_holder(session)
+            require_known_rules(PostgresRows(session), self.database)
+            self._require_migrated(has_entries=bool(session.execute("SELECT 1 FROM {schema}.entry LIMIT 1")))
+
+        self._lease.identity = _identity(service)
+        return rehearse_activation(self.database, check_ledger)
 
     def warning(self) -> str | None:
+        with closing(Snapshot(self.database)) as snapshot:
+            if snapshot.server_connection().server.is_replica:
+                return f"the ledger was read from a replica in {self.database}, which may lack the newest entries"
         return None
 
     @contextmanager
@@ -83,8 +86,8 @@ class PostgresStore:
         with self.read_rows() as rows:
             yield VenueLedger(rows, self.root)
 
-    def connect_fiscal(self) -> PostgresFiscalConnection:
-        return PostgresFiscalConnection(self.database)
+    def connect_fiscal(self, *, allows_read_only: bool = False) -> PostgresFiscalConnection:
+        return PostgresFiscalConnection(self.database, allows_read_only=allows_read_only)
 
     def contacts(self) -> dict[int, int]:
         with self.snapshot() as snapshot:
@@ -118,7 +121,7 @@ class PostgresStore:
         new_epoch: bool,
     ) -> AsyncIterator[ActiveLedger]:
         # Sales would not count as settled after a takeover by another service: the first one's signature is awaited.
-        self._lease.identity = f"{service.name!r}, serial {service.serial}"
+        self._lease.identity = _identity(service)
         async with self.sole_writer(on_waiting) as session:
             contacts = ContactLog(decode_contacts(self._lease.details()))
             self._lease.details = lambda: encode_contacts(contacts.last_ms)
@@ -126,23 +129,33 @@ class PostgresStore:
             ledger = await trio.to_thread.run_sync(
                 partial(load_ledger, session, self.root, new_epoch=new_epoch, progress=report)
             )
-            self._require_migrated(ledger)
-            yield ActiveLedger(ledger, contacts, self._lease.check)
+            self._require_migrated(has_entries=ledger.count_entries() > 0)
 
-    def _require_migrated(self, ledger: VenueLedger) -> None:
-        if not ledger.count_entries() and (self.directory / DATABASE_FILE).exists():
+            def check() -> None:
+                self._lease.check()
+                session.check_responsive()
+
+            yield ActiveLedger(ledger, contacts, check)
+
+    def _require_migrated(self, *, has_entries: bool) -> None:
+        if not has_entries and (self.directory / DATABASE_FILE).exists():
             raise LocalError(
                 f"{self} is empty, but {self.directory / DATABASE_FILE} has this service's ledger. Nothing was "
                 f"started: move the ledger with 'tapmesh settlement migrate --dir {self.directory}'"
             )
 
 
+def _identity(service: DeviceCertificate) -> str:
+    return f"{service.name!r}, serial {service.serial}"
+
+
 async def _watch(session: WriterSession) -> None:
-    """Raise once the session is broken. If cancelled, close it, so that no thread waits for the server."""
+    """Raise once the session cannot commit. If cancelled, close it, so that no thread waits for the server."""
     try:
         while True:
             await trio.sleep(RENEW_S)
             if session.is_broken:
                 raise LedgerUnavailable(f"the connection to {session.database} was lost")
+            await trio.to_thread.run_sync(session.heartbeat, abandon_on_cancel=True)
     finally:
         session.close()

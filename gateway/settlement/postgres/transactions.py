@@ -7,6 +7,7 @@ detects a database that was rolled back behind a connection pooler.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -14,16 +15,17 @@ from typing import Final
 from psycopg import sql
 
 from gateway.settlement.postgres.connection import Session, VenueDatabase
+from gateway.settlement.postgres.schema import LEDGER_TABLES
 from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import StorageError, TapmeshError
 
-_NO_TIMEOUTS: Final = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0"
-"""Reports and rebuilds are long transactions, whatever limits the server sets by default."""
-BEGIN_SNAPSHOT: Final = f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_NO_TIMEOUTS}"
-_BEGIN_WRITE: Final = f"""
-BEGIN ISOLATION LEVEL READ COMMITTED; {_NO_TIMEOUTS}; SET LOCAL lock_timeout = '10s';
-SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning
+SNAPSHOT: Final = "REPEATABLE READ READ ONLY"
+WRITE: Final = "READ COMMITTED"
+WRITE_SETTINGS: Final = """
+SET LOCAL lock_timeout = '10s'; SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning
 """
+LOCK_TABLES: Final = f"LOCK {', '.join(f'{{schema}}.{table}' for table in LEDGER_TABLES)} IN ROW EXCLUSIVE MODE"
+"""Fails if another session's lock would block a write."""
 _FENCE: Final = "UPDATE {schema}.store SET commits = commits + 1 WHERE writer = %s AND commits = %s RETURNING commits"
 _CLAIM: Final = "UPDATE {schema}.store SET writer = %s, commits = commits + 1 RETURNING commits"
 _DISCONNECT_WRITERS: Final = """
@@ -34,12 +36,15 @@ AND relation = '{schema}.store'::regclass AND mode = 'RowExclusiveLock' AND pid 
 
 
 class Snapshot(Session):
-    """A read-only session. Its statements all see the ledger as it was at the first one."""
+    """A read-only session. Its statements all see the ledger as it was at the first one.
+
+    It uses a replica only if no server is writable.
+    """
 
     def __init__(self, database: VenueDatabase) -> None:
-        super().__init__(database)
+        super().__init__(database, allows_read_only=True)
         try:
-            self.execute(BEGIN_SNAPSHOT)
+            self.begin(SNAPSHOT)
         except BaseException:
             self.close()
             raise
@@ -52,8 +57,10 @@ class WriterSession(Session):
         """`writer` must differ from that of every other session, past or future."""
         super().__init__(database)
         self._writer, self._quoted_writer = writer, sql.quote(writer)
-        self._commits = -1
+        self._commits = self._commits_at_heartbeat = -1
         self._is_in_transaction = False
+        self._turn = threading.RLock()
+        """Keeps the heartbeat's thread out of the ledger's transactions."""
 
     def claim(self) -> None:
         """Fence all earlier writers.
@@ -61,19 +68,53 @@ class WriterSession(Session):
         This commit waits for the synchronous standby, and with it every earlier one that is visible but unconfirmed.
         """
         self.execute(_DISCONNECT_WRITERS)  # A frozen writer would hold its locks for ever.
-        self.execute(_BEGIN_WRITE)
-        ((self._commits,),) = self.execute(_CLAIM, (self._writer,))
-        self.commit()
+        with self._turn:
+            self.begin(WRITE, f"{WRITE_SETTINGS}; {LOCK_TABLES}")
+            ((self._commits,),) = self.execute(_CLAIM, (self._writer,))
+            self.commit()
+
+    def heartbeat(self) -> None:
+        """Commit an empty transaction, unless one is open or was committed since the last call. Any thread may call.
+
+        This proves that an idle writer can still commit, and keeps poolers and proxies from closing its connection.
+        """
+        if self._turn.acquire(blocking=False):
+            try:
+                if self._commits == self._commits_at_heartbeat >= 0:
+                    with self.transaction():
+                        pass
+                self._commits_at_heartbeat = self._commits
+            finally:
+                self._turn.release()
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        with self._turn:
+            if self._is_in_transaction or not self.server_connection().is_pooled:
+                yield
+                return
+            try:  # Behind a pooler, the time limits can be disabled only within a transaction.
+                self.begin(SNAPSHOT)
+                yield
+                self.execute("COMMIT")
+            except BaseException:
+                self.close()
+                raise
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
         """Commit the block durably, or close the session and raise. A nested block is part of the outer one."""
+        with self._turn, self._fenced():
+            yield
+
+    @contextmanager
+    def _fenced(self) -> Iterator[None]:
         if self._is_in_transaction:
             yield
             return
         self._is_in_transaction = True
         try:
-            if not self.execute(f"{_BEGIN_WRITE}; {_FENCE % (self._quoted_writer, self._commits)}"):  # One round trip.
+            if not self.begin(WRITE, f"{WRITE_SETTINGS}; {_FENCE % (self._quoted_writer, self._commits)}"):
                 raise LedgerUnavailable("another process has taken over the ledger, or the database was rolled back")
             self._commits += 1
             yield

@@ -14,13 +14,10 @@ import apsw
 from gateway.settlement import database
 from gateway.settlement.backups import finish_backup, new_backup_file
 from gateway.settlement.postgres.connection import Row, Session
+from gateway.settlement.postgres.schema import LEDGER_TABLES
 from gateway.settlement.schema import create_missing_tables
 from mesh.errors import StorageError
 
-_TABLES: Final = (
-    "log log_size head entry set_aside revocation forked refused_fork question shop_order rules "
-    "tap abort claim sums line conflict taken"
-).split()
 _COLUMNS: Final = """
 SELECT attname::text, typname::text FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
 WHERE attrelid = %s::text::regclass AND attnum > 0 ORDER BY attnum
@@ -70,7 +67,7 @@ def import_ledger(db: apsw.Connection, session: Session) -> None:
 
 
 def _describe_tables(session: Session) -> Iterator[_Table]:
-    for name in _TABLES:
+    for name in LEDGER_TABLES:
         columns, types = zip(*session.execute(_COLUMNS, (f"{session.database.schema}.{name}",)), strict=True)
         yield _Table(name, columns, types)
 
