@@ -74,8 +74,7 @@ def test_page_moves_a_ledger_starts_a_standby_and_restores(tmp_path, stack, requ
     assert len(uploader.epochs) == 2
 
     cluster.run(cluster.programs / "pg_dump", "--format=custom", "--file=dump", "--dbname", cluster.address())
-    address = cluster.primary().superuser_address("tapmesh")
-    cluster.run(cluster.programs / "pg_restore", "--clean", "--dbname", address, "dump")
+    cluster.run(cluster.programs / "pg_restore", "--clean", "--dbname", cluster.address(), "dump")
     sell_through_second_machine()
     assert len(uploader.epochs) == 3
     run_ok(SETTLEMENT, "verify", "--dir", first)

@@ -42,16 +42,20 @@ class Uploader:
         client = SettlementClient(self.identity, parse_upstream(url))
         try:
             while not stopping.is_set() or self.acknowledged_seq < self.log.head_seq:
-                if self.acknowledged_seq == self.log.head_seq:
-                    self._sell()
                 try:
-                    await self._upload(client)
+                    await self.step(client)
                 except PeerError:
                     if stopping.is_set():
                         raise
                 await trio.sleep(0.2)
         finally:
             await client.close()
+
+    async def step(self, client):
+        """Upload the unacknowledged sales, or new ones if there are none."""
+        if self.acknowledged_seq == self.log.head_seq:
+            self._sell()
+        await self._upload(client)
 
     async def heads(self, url):
         """Return the last stored seq of each log by its id, or nothing if the service is unavailable."""
