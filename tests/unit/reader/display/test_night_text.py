@@ -1,7 +1,12 @@
 """What a reader says about its night."""
 
+from rich.console import Console
+
+from mesh.core.currency import Currency
 from mesh.device.closing import ReaderNight
 from reader.display.night_text import OLD_CLOSE_MS, closed_text, night_status
+from reader.display.panel_parts import Light, Panel, ScreenState
+from reader.screen.terminal_view import draw
 
 
 def test_only_an_old_close_makes_the_screen_suggest_the_next_night():
@@ -23,3 +28,9 @@ def test_reply_to_a_close_says_where_a_further_sale_belongs():
     assert "Night 1 is closed. A further sale reopens it" in closed_text(1, ReaderNight(1, closed_ms=0))
     assert "moved on to night 2" in (text := closed_text(1, ReaderNight(2))) and "reopens" not in text
     assert "corrections" in (text := closed_text(1, ReaderNight(2, is_event_over=True))) and "night 2" not in text
+
+
+def test_terminal_view_names_the_night_and_the_next_step():
+    night = night_status(ReaderNight(1, closed_ms=0), OLD_CLOSE_MS, is_counted=False)
+    state = ScreenState(0, Panel(Light.PLAIN, "READY"), None, "", Currency("EUR", 2), None, night=night)
+    assert "Night 1 closed   Open night 2: open" in draw(Console(force_terminal=True), state, 80, 24)
