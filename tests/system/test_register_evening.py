@@ -267,6 +267,7 @@ def play(directory: Path, orders: int, seed: int) -> None:
         while not evening.is_settled():  # Wait before quitting, or the last sales would stay on the register.
             evening.gate.until("forwarded")
         for bar in evening.bars:
+            bar.program.request("close", "closed")
             bar.program.quit()
         while ledger_report(evening.books)["open"]:
             evening.gate.until("forwarded")
