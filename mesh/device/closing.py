@@ -80,10 +80,22 @@ def open_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     return Step(enter=NightMark(NightEvent.OPENED, number)) if is_news else None
 
 
+def night_to_close(views: DeviceViews, device: DeviceCertificate) -> int:
+    """Return the night that `close` is about: the reader's own, or the one before if that is not known to have begun.
+
+    An archive moves readers on while their staff may still be closing, and nobody may close a night in advance.
+    """
+    number = reader_night(views, device).number
+    return number if number <= max(1, opened_night(views)) else min(number, find_nights(views)[-1].number)
+
+
 def close_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     """Return what `close` signs; None if another close would add nothing."""
-    night = reader_night(views, device)
-    return None if night.is_closed else Step(close=night.number)
+    night, number = reader_night(views, device), night_to_close(views, device)
+    if number == night.number:
+        return None if night.is_closed else Step(close=number)
+    part = find_nights(views)[number - 1].part_of(device.serial)
+    return None if part is None or part.close is not None else Step(close=number)
 
 
 def archive_drafts(end: NightEndBody) -> list[EntryDraft]:

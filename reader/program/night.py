@@ -9,7 +9,16 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane
-from mesh.device.closing import ReaderNight, Step, StepWriter, close_step, follow_step, open_step, reader_night
+from mesh.device.closing import (
+    ReaderNight,
+    Step,
+    StepWriter,
+    close_step,
+    follow_step,
+    night_to_close,
+    open_step,
+    reader_night,
+)
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.shell.devices.device import Device
@@ -53,7 +62,7 @@ class NightKeeper:
             raise LocalError(_("count the drawer first, then close the night. Nothing was changed"))
         async with self._lock:
             await self._follow()
-            closed = self.night.number
+            closed = night_to_close(self._device.views, self._device.certificate)
             await self._take(close_step)
             await self._follow()
         return _closed_reply(closed, self.night)
