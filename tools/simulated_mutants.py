@@ -12,6 +12,7 @@ A mutant's header (see tools/mutants.py) names the scenario that detects it, or 
     Simulator: shell                       # the production I/O layer (mesh.testing.shell.run)
     Simulator: shell, disk_fails           # plus a keyword option of `run_shell`
     Simulator: people                      # the check that follows people, whose seeds are short: up to 1,000
+    Simulator: nights                      # the same, through several evenings
     Simulator: - TLS is not simulated      # out of scope
 
 A mutant is detected if an invariant is violated or the simulation crashes. As a baseline, the first few seeds of each
@@ -43,6 +44,7 @@ RUNNER: Final = """
 import json, sys, traceback
 from dataclasses import replace
 from mesh.testing.command.packaged import find_scenario
+from mesh.testing.people.nights import search as nights
 from mesh.testing.people.search import draw_history, run_history
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
@@ -53,6 +55,8 @@ name, extra, first, last, every = sys.argv[1], sys.argv[2].split(), int(sys.argv
 def run_seed(seed):
     if name == "people":
         return [str(violation) for violation in run_history(draw_history(seed)).violations]
+    if name == "nights":
+        return [str(violation) for violation in nights.run_history(nights.draw_history(seed)).violations]
     if name == "shell":
         run_shell(seed, **{key: True for key in extra})
         return []
@@ -125,7 +129,7 @@ def run_seeds(
 def detect(mutant: Mutant, seeds_max: int = SEEDS_MAX) -> Detection:
     """Apply a mutant to a copy of the tree and run seeds until one detects it."""
     started = time.monotonic()
-    if mutant.simulator == "people":
+    if mutant.simulator in {"people", "nights"}:
         seeds_max *= PEOPLE_SEEDS_FACTOR
     with tempfile.TemporaryDirectory() as directory:
         tree = Path(directory)

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
+from enum import IntEnum
+from types import ModuleType
 
 import click
 
-from mesh.testing.people.search import draw_history, run_history, shrink
+from mesh.testing.people import search as money_search
+from mesh.testing.people.nights import search as nights_search
+from mesh.testing.people.nights.truth import NightAssertion
 from mesh.testing.people.truth import Assertion
 
 
@@ -14,23 +18,25 @@ from mesh.testing.people.truth import Assertion
 @click.argument("first", type=click.IntRange(0))
 @click.argument("last", type=click.IntRange(0), required=False)
 @click.option("--shrink", "shrinks", is_flag=True, help="Print the shortest story found for each failing seed.")
-def main(first: int, last: int | None, *, shrinks: bool) -> None:
+@click.option("--nights", is_flag=True, help="Check the nights of several evenings, instead of the guests' money.")
+def main(first: int, last: int | None, *, shrinks: bool, nights: bool) -> None:
     """Run the seeds from FIRST to LAST, or print the story of seed FIRST. The exit code is 1 on a violation."""
     if last is not None and last < first:
         raise click.BadParameter("must not be less than FIRST", param_hint="LAST")
-    seeds, broken = range(first, (last or first) + 1), Counter[Assertion]()
+    seeds, broken = range(first, (last or first) + 1), Counter[IntEnum]()
+    search: ModuleType = nights_search if nights else money_search
     for seed in seeds:
-        history = draw_history(seed)
-        outcome = run_history(history)
+        history = search.draw_history(seed)
+        outcome = search.run_history(history)
         broken.update(outcome.broken)
         if shrinks and outcome.broken:
-            click.echo(run_history(shrink(history, min(outcome.broken))))
+            click.echo(search.run_history(search.shrink(history, min(outcome.broken))))
         elif last is None:
             click.echo(outcome)
         else:
             for violation in outcome.violations:
                 click.echo(f"seed {seed}: {violation}")
-    for assertion in Assertion:
+    for assertion in NightAssertion if nights else Assertion:
         click.echo(f"{assertion}: violated by {broken[assertion]} of {len(seeds)} seeds")
     if broken:
         raise click.exceptions.Exit(1)

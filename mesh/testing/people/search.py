@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
+from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +16,7 @@ from mesh.testing.people.counter import NO_MISHAP, Mishap
 from mesh.testing.people.evening import Evening, Step
 from mesh.testing.people.manager import Remedy
 from mesh.testing.people.station import Tear
-from mesh.testing.people.truth import Assertion, Violation
+from mesh.testing.people.truth import Violation
 from mesh.testing.people.venue import Layout, Venue
 from mesh.testing.virtual.signatures import cheap_signatures
 
@@ -85,7 +86,7 @@ class Outcome:
     violations: list[Violation]
 
     @property
-    def broken(self) -> set[Assertion]:
+    def broken(self) -> set[IntEnum]:
         return {violation.assertion for violation in self.violations}
 
     def __str__(self) -> str:
@@ -136,7 +137,7 @@ def run_history(history: History) -> Outcome:
             raise
 
 
-def shrink(history: History, assertion: Assertion) -> History:
+def shrink(history: History, assertion: IntEnum) -> History:
     """Remove steps and mishaps for as long as the history still violates the assertion."""
     while True:
         before = history

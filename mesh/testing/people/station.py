@@ -11,7 +11,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from mesh.core.chain import EntryBatch, Genesis, validate_batch
-from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.replication.frontier import Segment
 from mesh.testing.people.truth import ChipState, Wristband
@@ -65,14 +66,14 @@ class Chip:
 
 
 class Station:
-    """Stands in for `Device` in production commands, for its `LogWriter`, and for the `Holdings` of `cases`."""
+    """Stands in for `Device` in production commands, for its `LogWriter`, and for `Holdings`."""
 
     def __init__(self, world: ProcessEnvironment, enrolled: EnrolledDevice, directory: Path, seed: int) -> None:
         self.enrolled, self.certificate, self.name = enrolled, enrolled.certificate, enrolled.certificate.name
         self.is_till = Role.TILL in self.certificate.roles
         self.identity = SimpleNamespace(directory=directory / self.name)
-        self.identity.directory.mkdir()
-        self.zone = 0
+        self.identity.directory.mkdir(exist_ok=True)
+        self.zone = self.clock_offset_ms = 0
         self.has_peers: Callable[[], bool] = lambda: True
         self._world, self._rng = world, random.Random(f"{seed} {self.name}")
         self.storage = SimStorage(world.clock, self._rng, (0.0, 0.0), BatchPool())
@@ -81,6 +82,7 @@ class Station:
         process = self.process = SimProcess(self._world, self.enrolled, self.storage, "main", self._rng)
         self.node, self.views, self.own_logs = process.node, process.views, process.own_logs
         self.trust, self.cards, self.devices = self.views.trust, self.views.cards, self.views.devices
+        process.clock_offset_ms = self.clock_offset_ms
         process.start()
         if self.certificate.roles & SELLING:
             self._open_checkout()
@@ -99,9 +101,12 @@ class Station:
         identity = ReaderIdentity(self.certificate, self.enrolled, self.trust)
         self.checkout = Checkout(venue, identity, self._now_us, decode_open_intents(intents), sales)
         self.sightings = Sightings(self.as_device())
+        self._announce_start()
+        self._run_effects()
+
+    def _announce_start(self) -> None:
         self.process.append_genesis(Lane.MONEY)
         self.flush()
-        self._run_effects()
 
     def _now_us(self) -> int:
         return self._world.clock.now_us
@@ -160,6 +165,11 @@ class Station:
         self.process.append_all(drafts, also=also)
         self.flush()
 
+    def publish(self, kind: Kind, *bodies: bytes) -> None:
+        """Append control entries."""
+        if bodies:
+            self.append_all([EntryDraft(Lane.CONTROL, kind, body) for body in bodies])
+
     async def with_pen(self, work: Callable[[Station], _Result]) -> _Result:
         return work(self)
 
@@ -173,8 +183,23 @@ class Station:
     def geneses(self) -> dict[bytes, Genesis]:
         return {log_id: log.genesis for log_id, log in self.node.frontier.logs.items()}
 
+    @property
+    def last_ms(self) -> dict[bytes, int]:
+        newest = {
+            log_id: self.process.store_of(log_id).read_at(log_id, self.held_seq(log_id)) for log_id in self.geneses
+        }
+        return {log_id: decode_entry(entries[0]).time_ms for log_id, entries in newest.items() if entries}
+
+    def held_seq(self, log_id: bytes) -> int:
+        log = self.node.frontier.logs.get(log_id)
+        return heads[-1].seq if log is not None and (heads := log.heads()) else -1
+
+    def settled_seq(self, log_id: bytes) -> int:
+        self.views.receipts.verify(log_id)
+        return self.views.receipts.safe_seq(log_id)
+
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
-        for seq in range(first_seq, last_seq + 1):
+        for seq in range(first_seq, min(last_seq, self.held_seq(log_id)) + 1):
             for entry in self.process.store_of(log_id).read_at(log_id, seq):
                 yield validate_batch(log_id, [entry])
 

@@ -25,7 +25,7 @@ class Assertion(IntEnum):
 
 
 class Violation(NamedTuple):
-    assertion: Assertion
+    assertion: IntEnum
     message: str
 
     def __str__(self) -> str:

@@ -1,0 +1,57 @@
+"""The check of nights. `python -m mesh.testing.people SEED --nights --shrink` explains a failure."""
+
+from dataclasses import replace
+
+import pytest
+
+from mesh.testing.people.nights import bars
+from mesh.testing.people.nights.event import Step
+from mesh.testing.people.nights.search import History, draw_history, run_history, shrink
+from mesh.testing.people.nights.truth import NightAssertion
+from mesh.views.night.remedies import Remedies
+
+MUTANT_SEEDS = tuple(range(1, 13))
+"""These include the first seed that detects each mutant with `Simulator: nights`. Update them with the episodes."""
+FULL_SEEDS, BLOCK = 200, 25
+
+
+def assert_no_violation(seed):
+    outcome = run_history(draw_history(seed))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+def two_bars(*steps):
+    return History(1, ("current", "current"), has_spare=False, steps=steps)
+
+
+@pytest.mark.parametrize("seed", MUTANT_SEEDS)
+def test_seeds_that_detect_the_mutants(seed):
+    assert_no_violation(seed)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("first", range(1, FULL_SEEDS, BLOCK))
+def test_many_seeds(first):
+    for seed in range(first, first + BLOCK):
+        assert_no_violation(seed)
+
+
+def test_a_seed_tells_the_same_story_every_time():
+    assert run_history(draw_history(4)) == run_history(draw_history(4))
+
+
+def test_a_stop_that_closes_is_reported_and_shrunk(monkeypatch):
+    essential = (Step("close", 0), Step("start", 1), Step("stop", 1))
+    history = two_bars(Step("set_clock"), *essential)
+    assert not run_history(history).violations
+    monkeypatch.setattr(bars.Bar, "stop", bars.Bar.close_night)
+    shrunk = shrink(history, NightAssertion.COMPLETE_IS_TRUE)
+    assert shrunk == replace(history, steps=essential)
+    assert "nobody has closed Bar B for evening 1" in str(run_history(shrunk))
+
+
+def test_a_remedy_that_does_not_help_is_reported(monkeypatch):
+    history = two_bars(Step("open_bars"), Step("lose", 1), Step("close_bars"), Step("finish"))
+    assert "The operator reads 'Night 1 is complete'" in run_history(history).story
+    monkeypatch.setattr(Remedies, "write_off", lambda *arguments: "wait")
+    assert run_history(history).broken == {NightAssertion.REMEDIES_WORK}
