@@ -10,8 +10,8 @@ from mesh.testing.people.nights.search import History, draw_history, run_history
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.views.night.remedies import Remedies
 
-MUTANT_SEEDS = tuple(range(1, 13))
-"""These include the first seed that detects each mutant with `Simulator: nights`. Update them with the episodes."""
+MUTANT_SEEDS = (1, 2, 3, 6, 8, 12, 24, 54, 111, 289, 546, 840)
+"""These include the first seed that detects each mutant with `Simulator: nights`. Update them when episodes change."""
 FULL_SEEDS, BLOCK = 200, 25
 
 

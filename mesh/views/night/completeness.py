@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 
 from mesh.entries.night_mark import SignOffType
@@ -14,20 +14,22 @@ from mesh.views.night.report import DeviceState
 
 
 def measure_nights(
-    holdings: LogExtents, nights: Sequence[Night], active: Container[int] = (), doubted: Container[int] = ()
+    holdings: LogExtents, nights: Sequence[Night], active: Container[int] = (), doubted: Mapping[int, int] | None = None
 ) -> list[NightProgress]:
     """Compare all nights of :func:`~mesh.views.night.nights.find_nights` with the stored and settled entries.
 
     `active` has the serials of the running devices, and `doubted` those of the devices whose taps wristbands show
-    without an entry. Such taps, and managers' decisions, state no night, so they hold up the newest.
+    without an entry, each with the night in which the last one was seen. Such taps, and managers' decisions, state no
+    night, so they hold up the newest.
     """
     if holdings.views.closes.is_inferred:
         return measure_inferred_nights(holdings, active)
     gauge, newest = _Gauge(holdings, active), current_night(nights).number
+    suspects = {serial for serial, seen in (doubted or {}).items() if not gauge.is_given_up(serial, seen, newest)}
     return [
         NightProgress(
             night,
-            tuple(gauge.measure(night, part, doubted if night.number == newest else ()) for part in night.devices),
+            tuple(gauge.measure(night, part, suspects if night.number == newest else ()) for part in night.devices),
             gauge.unsettled_decisions() if night is nights[-1] else 0,
         )
         for night in nights
@@ -40,8 +42,13 @@ class _Gauge:
         closes = holdings.views.closes
         sign_offs = [entry.body for entry in closes.sign_offs()]
         self._retired = {one.serial for one in sign_offs if one.type is SignOffType.RETIRED}
-        self._given_up = {one.serial for one in sign_offs if one.type in {SignOffType.WRITTEN_OFF, SignOffType.LOST}}
-        self._given_up |= {entry.body.serial for entry in closes.write_offs() if closes.companion(entry) is None}
+        write_offs = (one for one in sign_offs if one.type in {SignOffType.WRITTEN_OFF, SignOffType.LOST})
+        unnumbered = (entry.body for entry in closes.write_offs() if closes.companion(entry) is None)
+        self._write_offs = {(one.serial, one.night) for one in write_offs} | {(x.serial, x.night) for x in unnumbered}
+
+    def is_given_up(self, serial: int, seen: int, newest: int) -> bool:
+        """Return True if an earlier night's write-off gave up the missing taps that had turned up by night `seen`."""
+        return any((serial, night) in self._write_offs for night in range(seen, newest))
 
     def unsettled_decisions(self) -> int:
         postings = self._holdings.views.closes.awaited_postings()
@@ -58,7 +65,7 @@ class _Gauge:
         )
         is_trusted = serial not in trust.revocations
         is_forked = is_trusted and any(trust.contested_from(log_id) is not None for log_id in part.spans)
-        has_missing_money = is_trusted and serial in doubted and serial not in self._given_up
+        has_missing_money = is_trusted and serial in doubted
         progress = DeviceProgress(part, self._state(night, part), missing, unsettled, is_forked, has_missing_money)
         return replace(progress, state=DeviceState.WRITTEN_OFF) if self._is_written_off(night, progress) else progress
 

@@ -42,6 +42,8 @@ class MissingMoney:
     """Both are sums of several consecutive writes, of which this device made at least the last."""
     settled: dict[bytes, int] = field(default_factory=dict)
     """The sales less voids that the ledger has acknowledged, by log id."""
+    witnesses: list[tuple[bytes, int]] = field(default_factory=list)
+    """The log id and seq of each stored tap that read one of those writes."""
 
     @property
     def settled_minor(self) -> int:
@@ -58,6 +60,7 @@ class MissingMoney:
 
 class _MissingWrites(NamedTuple):
     writer: DeviceCertificate
+    witness: tuple[bytes, int]
     is_single: bool
     debits_minor: int
     credits_minor: int
@@ -71,14 +74,17 @@ def find_missing_money(
     unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
     writers = _Writers(holdings)
     for card in sorted(cards)[:WRISTBANDS_MAX]:
-        for writer, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
+        for writer, witness, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
             found = missing[writer.serial]
-            if not is_single:
-                found.shared_debits_minor += debits_minor
-                found.shared_credits_minor += credits_minor
-            elif (writer.serial, card, debits_minor + credits_minor) not in unfinished:  # That one has no entry.
+            if is_single and (writer.serial, card, debits_minor + credits_minor) in unfinished:  # It has no entry.
+                continue
+            found.witnesses.append(witness)
+            if is_single:
                 found.debits_minor += debits_minor
                 found.credits_minor += credits_minor
+            else:
+                found.shared_debits_minor += debits_minor
+                found.shared_credits_minor += credits_minor
     for serial, log_id, amount_minor in _settled_elsewhere(holdings, logs):
         missing[serial].settled[log_id] = amount_minor
     return missing
@@ -97,12 +103,13 @@ def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
 
 def _missing_writes(holdings: Holdings, reader: TapReader, writers: _Writers, card: bytes) -> Iterator[_MissingWrites]:
     taps = holdings.views.cards.taps(card)
-    reads = {txn.consumed: reader.tap(txn).witness for txn in unexplained_reads(tuple(txn for txn, _ in taps))}
-    shown = {_known(witness): writer for witness in reads.values() if (writer := writers.find(witness)) is not None}
+    reads = {txn.consumed: txn for txn in unexplained_reads(tuple(txn for txn, _ in taps))}
+    records = ((reader.tap(txn).witness, txn) for txn in reads.values())
+    shown = {_known(record): (writer, txn) for record, txn in records if (writer := writers.find(record)) is not None}
     known = {*shown, *(_known(written) for txn, written in taps if txn.operation != MOVED_AWAY)}
-    for record, writer in shown.items():
+    for record, (writer, txn) in shown.items():
         if writer.log_key not in holdings.views.cards.given_up_by(record.hash):
-            yield _MissingWrites(writer, *_amounts(record, known))
+            yield _MissingWrites(writer, (reader.log_ids[txn.log], txn.seq), *_amounts(record, known))
 
 
 def _amounts(record: KnownRecord, known: Collection[KnownRecord]) -> tuple[bool, int, int]:

@@ -46,8 +46,8 @@ class MoneySection:
     drawers: tuple[Drawer, ...]
     losses: tuple[Loss, ...]
     problems: tuple[Problem, ...]
-    doubted: frozenset[int]
-    """The serials of the devices with any evidence of missing entries, in the whole event."""
+    doubted: Mapping[int, int]
+    """The newest night in which evidence of a device's missing entries turned up, by serial."""
     nights: tuple[NightFigures, ...]
 
 
@@ -98,7 +98,11 @@ def money_section(
             *loss_problems(losses, cases, wording),
             *_unattributed_problems(holdings, missing, wording),
         ),
-        doubted=frozenset(serial for serial, found in missing.items() if serial is not None and found.has_any),
+        doubted={
+            serial: max((index.night_of(*witness) for witness in found.witnesses), default=1)
+            for serial, found in missing.items()
+            if serial is not None and found.has_any
+        },
         nights=tuple(_night_figures(night, stored) for night in nights),
     )
 

@@ -84,7 +84,8 @@ class UnnumberedHistory:
     def divide(self, record: DeviceRecord, log_id: bytes, newest: int) -> dict[int, range]:
         """Return the seqs of a log by night: each entry is in the first night that was closed or written off with it.
 
-        The others follow the device's last such night, if that is archived or the next has begun (`newest`).
+        The others follow the device's last such night, if that is archived or the next has begun (`newest`). A log
+        that the night's archive lists stays in it.
         """
         ends = [(close.night, close.heads) for close in record.closes]
         ends += [
@@ -98,10 +99,17 @@ class UnnumberedHistory:
         if start <= record.known[log_id]:
             excused = (body.night for body in self._write_offs_of(record))
             last = max((*(night for night, _ in ends), *excused), default=0)
-            night = _next(last) if last < newest or last in self._archives else last
+            is_over = (last < newest or last in self._archives) and (start or not self._is_listed(record, log_id, last))
+            night = _next(last) if is_over else last
             night = max(night, *spans, self._earliest.get(log_id, 1))
             spans[night] = range(spans[night].start if night in spans else start, WHOLE_LOG.stop)
         return spans
+
+    def _is_listed(self, record: DeviceRecord, log_id: bytes, night: int) -> bool:
+        """Return True if the archive of a night has this log in it."""
+        row = self._rows.get((night, serial_suffix(record.device.serial)))
+        later = record.logs[record.logs.index(log_id) :] if log_id in record.logs else ()
+        return row is not None and any(one[:PREFIX_BYTES] == row.last_log for one in later)
 
     def write_off_for(self, record: DeviceRecord, night: int, *, last_sold: int) -> WriteOff | None:
         """Return a write-off without heads. It lapses on any sign that the device may have returned.

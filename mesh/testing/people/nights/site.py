@@ -194,6 +194,9 @@ class Site(Network):
         if (closed.night or 0) > self.diary.newest_night:
             self.fail(NightAssertion.COMPLETE_IS_TRUE, f"{reader.name} closes night {closed.night} in advance")
         has = holder(bar) if closed.night else lambda record: record[0] in bar.own_logs and holder(bar)(record)
+        if closed.night is None and self.diary.evening > 1:  # Nothing else tells this from a second close last night.
+            heard = self.diary.stored_sales(holder(bar))
+            self.diary.is_routine &= any(sale.night == self.diary.evening for _, sale in heard)
         sales = frozenset(sale for sale in life.sales if has(sale.act.record))
         if self.last_record != before:
             life.closes.append(Close(self.diary.act(self.last_record), closed.night, sales))

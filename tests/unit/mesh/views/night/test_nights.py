@@ -207,7 +207,7 @@ def test_taps_that_only_wristbands_show_hold_up_the_night_until_a_write_off(even
 
     def is_complete():
         replica = event.replica()
-        return measure_nights(replica, find_nights(replica.views), doubted={b.serial})[0].is_complete
+        return measure_nights(replica, find_nights(replica.views), doubted={b.serial: 1})[0].is_complete
 
     do(a.close, b.close)
     assert not is_complete()
