@@ -68,23 +68,27 @@ async def test_branch_that_goes_on_from_ones_own_head_never_takes_its_place(tmp_
         await bring(at, rival, seq=OWN_ENTRIES)
         while heads(at.neighbour, rival.log_id) != heads(at.victim, rival.log_id):
             await trio.lowlevel.checkpoint()
-        assert not at.victim.node.untrusted_from, "nobody has signed twice yet"
         appended = await at.victim.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
-        assert appended.seq == OWN_ENTRIES
-        for device in (at.victim, at.neighbour):
-            await until_contested(device, rival.log_id, OWN_ENTRIES)
-        both = sorted([Position(rival.head_seq, rival.head_id), Position(appended.seq, appended.id)])
-        while not heads(at.neighbour, rival.log_id) == heads(at.victim, rival.log_id) == both:
+        assert appended.log_id != rival.log_id, "the device neither continues that branch nor forks its own log"
+        expected = {
+            rival.log_id: [Position(rival.head_seq, rival.head_id)],
+            appended.log_id: [Position(appended.seq, appended.id)],
+        }
+        while appended.log_id not in at.neighbour.node.frontier.logs or any(
+            heads(at.neighbour, log_id) != head for log_id, head in expected.items()
+        ):
             await trio.lowlevel.checkpoint()
+        assert not at.victim.node.untrusted_from and not at.neighbour.node.untrusted_from
     async with open_device(tmp_path / "victim", zone=ZONE) as again:
-        assert heads(again, rival.log_id) == both
-        assert again.node.untrusted_from[rival.log_id] == OWN_ENTRIES
+        assert {log_id: heads(again, log_id) for log_id in expected} == expected
+        assert not again.node.untrusted_from
 
 
 async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_and_kept(tmp_path: Path) -> None:
     """Regression: segments were merged in replica.db, which lacks own logs, so the device crashed at every start."""
     async with scene(tmp_path) as at:
         rival = await stolen(at, seq=2, entries=4)
+        (own_head,) = heads(at.victim, rival.log_id)
         courier = await at.offer(at.venue.device("courier", Role.COURIER), rival)
         await courier.send_messages(runs(rival, first_seq=5))
         while not at.victim.node.frontier.logs[rival.log_id].detached():
@@ -95,7 +99,8 @@ async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_an
         while at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()
         appended = await at.victim.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
-        both = sorted([Position(5, rival.ids[5]), Position(appended.seq, appended.id)])
+        assert appended.log_id != rival.log_id
+        both = sorted([Position(5, rival.ids[5]), own_head])
         assert heads(at.victim, rival.log_id) == both
         assert len(await at.victim.read_entry(rival.log_id, 3)) == 2
     async with open_device(tmp_path / "victim", zone=ZONE) as again:

@@ -20,7 +20,7 @@ from mesh.entries.staff import Cashier, StaffList, hash_pin
 from mesh.errors import StorageError
 from mesh.shell.devices.device import open_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.program import Program
+from mesh.shell.service.program import Program, ProgramOptions
 from mesh.testing.disk import simulated_disk
 from mesh.testing.shell.checkout import CheckoutHardware
 from mesh.testing.shell.machine import SimMachine
@@ -192,7 +192,8 @@ class Host:
                 self._keyboard, typed = trio.open_memory_channel(math.inf)
                 self.device, self.antenna = device, CheckoutHardware(machine, random.Random(self._venue.seed), None)
                 if Role.MANAGER not in self.roles:
-                    program = Program(device, network, self, None, typed)
+                    options = ProgramOptions(device.identity.directory, None, None, (), False, None, True, False)
+                    program = Program(device, network, self, options, typed)
                     await serve(program, self.antenna, ScreenOptions(), EquipmentOptions("by hand"), ())
 
     def write_stores(self):

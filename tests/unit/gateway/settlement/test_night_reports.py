@@ -172,7 +172,8 @@ def folded(monkeypatch):
 
 def assert_checkpoint_changes_nothing(event):
     fresh = shutil.copytree(event.ledger, event.directory / "fresh", ignore=shutil.ignore_patterns(f"{VIEWS_FILE}*"))
-    assert replace(read_night(fresh), unix_ms=0) == replace(read_night(event.ledger), unix_ms=0)
+    expected = repr(replace(read_night(fresh), unix_ms=0)).replace(str(fresh), str(event.ledger))  # Remedies name it.
+    assert repr(replace(read_night(event.ledger), unix_ms=0)) == expected
     shutil.rmtree(fresh)
 
 
