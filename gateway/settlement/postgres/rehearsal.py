@@ -46,7 +46,7 @@ def rehearse_activation(database: VenueDatabase, check_ledger: Callable[[Session
         session.execute("SAVEPOINT rehearsal")
         if not (exists := has_ledger(session)):
             create_tables(session)
-        _require_privileges(session)
+        require_privileges(session)
         session.execute(LOCK_TABLES)
         check_ledger(session)
         # A transaction that has written WAL waits for the synchronous replicas, even if its changes were undone.
@@ -65,7 +65,8 @@ def rehearse_activation(database: VenueDatabase, check_ledger: Callable[[Session
     return Rehearsal(exists, syncs_disk, waits_for_replica)
 
 
-def _require_privileges(session: Session) -> None:
+def require_privileges(session: Session) -> None:
+    """Raise `LocalError` unless the role can do all that a service does. Call this in a transaction."""
     if missing := [name for (name,) in session.execute(_MISSING_PRIVILEGES, (["store", "lease", *LEDGER_TABLES],))]:
         raise LocalError(
             f"the role of {session.database} lacks a privilege ({', '.join(missing[:5])}). It must own the schema "

@@ -17,7 +17,7 @@ from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
 from gateway.settlement.postgres.ledger import load_ledger, require_known_rules
 from gateway.settlement.postgres.metrics import ReplicationCollector
-from gateway.settlement.postgres.rehearsal import Rehearsal, rehearse_activation
+from gateway.settlement.postgres.rehearsal import Rehearsal, rehearse_activation, require_privileges
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import Snapshot, WriterSession
@@ -125,7 +125,7 @@ class PostgresStore:
         async with self.sole_writer(on_waiting) as session:
             contacts = ContactLog(decode_contacts(self._lease.details()))
             self._lease.details = lambda: encode_contacts(contacts.last_ms)
-            await trio.to_thread.run_sync(session.claim)
+            await trio.to_thread.run_sync(_claim, session)
             ledger = await trio.to_thread.run_sync(
                 partial(load_ledger, session, self.root, new_epoch=new_epoch, progress=report)
             )
@@ -143,6 +143,13 @@ class PostgresStore:
                 f"{self} is empty, but {self.directory / DATABASE_FILE} has this service's ledger. Nothing was "
                 f"started: move the ledger with 'tapmesh settlement migrate --dir {self.directory}'"
             )
+
+
+def _claim(session: WriterSession) -> None:
+    """A service that lacks a privilege would be ready, and then fail at its first upload."""
+    session.claim()
+    with session.reading():
+        require_privileges(session)
 
 
 def _identity(service: DeviceCertificate) -> str:

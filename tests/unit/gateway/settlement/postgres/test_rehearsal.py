@@ -54,3 +54,16 @@ def test_wrong_encoding_is_named(shared_postgres, tmp_path):
     shared_postgres.execute("CREATE DATABASE rehearsal_latin1 TEMPLATE template0 ENCODING 'LATIN1'")
     with pytest.raises(TapmeshError, match="encoding LATIN1"):
         PostgresStore(tmp_path, VENUE.root, shared_postgres.address(database="rehearsal_latin1")).rehearse(SERVICE)
+
+
+async def test_service_without_a_privilege_does_not_become_active(database_address, role, tmp_path):
+    store = PostgresStore(tmp_path, VENUE.root, f"{database_address}&user={role}")
+    with Database(store.database.address) as database:
+        database.writer()
+    with Database(database_address) as database:
+        database.admin.execute(f"REVOKE INSERT ON {{schema}}.forked FROM {role}")
+    with pytest.RaisesGroup(
+        pytest.RaisesExc(TapmeshError, match="INSERT on forked"), allow_unwrapped=True, flatten_subgroups=True
+    ):
+        async with store.write(SERVICE, print, print, new_epoch=False):
+            pass
