@@ -130,7 +130,12 @@ class HttpClient:
         prepared = httpx2.Request(request.method, url, headers=headers, stream=exchange, extensions=extensions)
         async with aclosing(await self._transport.handle_async_request(prepared)) as response:
             truncate = self._truncates or not response.is_success
-            body = await exchange.read_body(response, self._body_bytes_max, truncate=truncate)
+            try:
+                body = await exchange.read_body(response, self._body_bytes_max, truncate=truncate)
+            except httpx2.TransportError:
+                if not (self._truncates or (truncate and "retry-after" in response.headers)):
+                    raise
+                body = b""  # The status and the headers say all that the caller needs.
         received = dict(response.headers.items())
         return Response(response.status_code, received.get("content-type", ""), body, headers=received)
 

@@ -154,6 +154,18 @@ async def test_status_of_an_oversized_response_is_returned(status, truncates, re
             assert (response.status, response.headers["retry-after"], response.body) == (status, "7", bytes(1000))
 
 
+@pytest.mark.parametrize(("status", "truncates"), [(200, True), (503, False)])
+async def test_status_is_returned_if_a_body_that_is_not_needed_breaks_off(status, truncates):
+    async def serve(stream):
+        await stream.receive_some()
+        await stream.send_all(b"HTTP/1.1 %d X\r\nretry-after: 7\r\ncontent-length: 500\r\n\r\ncut" % status)
+
+    async with client_of(serve, truncates=truncates) as client:
+        for _ in range(2):
+            response = await client.send(GET)
+            assert (response.status, response.headers["retry-after"]) == (status, "7")
+
+
 async def test_no_decompression_cookies_redirects_netrc_or_normalisation(tmp_path, monkeypatch):
     (tmp_path / ".netrc").write_text("default login ana password hunter2\n", encoding="utf-8")
     monkeypatch.setenv("HOME", str(tmp_path))
