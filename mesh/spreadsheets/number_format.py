@@ -114,7 +114,8 @@ def _show(value: float, style: _Style) -> Shown:
     before, after = _meaningful(before), _meaningful(after)
     exact = format_number(abs(value) * (100 if style.is_percentage else 1))
     sign = "-" if value < 0 else ""
-    if style.is_distorted:
+    looks_negative = value > 0 and style.has_digits and not before and re.search("[-\u2013\u2212]", style.before)
+    if style.is_distorted or looks_negative:
         return Shown(
             sign + exact, CellProblem(f"{sign}{exact} is shown as another number", "give it a plain number format")
         )

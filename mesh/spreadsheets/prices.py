@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from mesh.core.currency import CURRENCY_SYMBOLS, BadAmount, Currency
+from mesh.core.currency import CURRENCY_SYMBOLS, BadAmount, Currency, is_currency_code
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.limits import PRICE_HOURS_MAX, PRODUCT_NAME_CHARS_MAX, PRODUCTS_MAX
@@ -28,6 +28,7 @@ from mesh.spreadsheets.split_cells import find_split_cells
 from mesh.spreadsheets.values import is_blank, is_unusual_amount, parse_amount, parse_flag, parse_time_range
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
+_CURRENCY_HEADINGS: Final = frozenset({"currency", "currency code", "währung", "devise", "monnaie", "moneda", "valuta"})
 _AMOUNT_COLUMNS: Final = ("price", "staff", "deposit")
 
 
@@ -79,6 +80,7 @@ def read_prices(
     split_lines = find_split_cells(replace(sheet, rows=[(r.line, r.cells) for r in records]), hours, currency, note)
     parser = _RowParser(sheet, currency, hours, vat.fraction_columns(sheet, note), note)
     problems = [*unusable.values(), *vat.amount_columns(sheet, [r.texts for r in records], currency)]
+    problems += _foreign_rows(sheet, records, currency)
     rows: list[PriceRow] = []
     lines: dict[str, int] = {}
     for record in records:
@@ -113,15 +115,30 @@ def _check_count(count: int) -> None:
         raise _list_error(f"the list has {count} products; the limit is {PRODUCTS_MAX}")
 
 
-def _check_currency(sheet: Sheet, heading: str, currency: Currency) -> None:
-    """Raise `BadSheet` if the heading of an amount column names another currency, as in `Price (USD)`."""
+def _names_other_currency(text: str, currency: Currency) -> bool:
     named = {
         code
-        for word in re.findall(r"[a-z]{3,}|[^\w\s]", heading.lower())
+        for word in re.findall(r"[a-z]{3,}|[^\w\s]", text.lower())
         for code, symbols in CURRENCY_SYMBOLS.items()
         if word == code.lower() or word in symbols
     }
-    if named and currency.code not in named and not (currency.code not in CURRENCY_SYMBOLS and "$" in heading):
+    return bool(named) and currency.code not in named and not (currency.code not in CURRENCY_SYMBOLS and "$" in text)
+
+
+def _foreign_rows(sheet: Sheet, records: Sequence[Record], currency: Currency) -> list[str]:
+    """Return a problem for each product whose currency column names another currency."""
+    columns = [index for index, heading in enumerate(sheet.headings) if heading.casefold() in _CURRENCY_HEADINGS]
+    return [
+        f"{sheet.place(record.line)}: {quoted(text)} is not the venue's currency, {currency.code}"
+        for record in records
+        for text in (cell_at(record.cells, index) for index in columns)
+        if _names_other_currency(text, currency) or (is_currency_code(text) and text != currency.code)
+    ]
+
+
+def _check_currency(sheet: Sheet, heading: str, currency: Currency) -> None:
+    """Raise `BadSheet` if the heading of an amount column names another currency, as in `Price (USD)`."""
+    if _names_other_currency(heading, currency):
         raise BadSheet(
             f"{sheet.place(sheet.header)}: column {heading!r} is not in the venue's currency, {currency.code}"
         )

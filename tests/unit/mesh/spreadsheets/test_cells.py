@@ -93,6 +93,7 @@ FORMATS = {
     (1, '"Bar "0'): "Bar 1",
     (0.055, "0%"): "5.5%",
     (6.5, "0"): None,
+    (2, '\\-0.00 "€"'): None,
     (650, '0"."00'): None,
     (6500, "0.0,"): None,
 }
@@ -208,3 +209,11 @@ def test_list_with_only_spaces_gets_the_hint_about_separators():
     for read, *lines in [*LISTS, (prices, "product price", "Beer 6,50"), (prices, "Item name   Price", "Beer   6")]:
         with pytest.raises(LocalError, match=r"^line 1: only spaces separate the columns: put a semicolon"):
             read("\n".join(lines).encode())
+
+
+@pytest.mark.parametrize("heading", ["Currency", "Währung"])
+def test_currency_column_must_name_the_venues_currency(heading):
+    data = csv(["Product", "Price", heading], ["Beer", "6.50", "CHF"], ["Tea", "3", ""])
+    assert len(prices(data, "CHF")) == 2
+    with pytest.raises(BadPrices, match=r"line 2: .*CHF.* is not the venue's currency, EUR"):
+        prices(data)
