@@ -66,7 +66,14 @@ class _Gauge:
         is_trusted = serial not in trust.revocations
         is_forked = is_trusted and any(trust.contested_from(log_id) is not None for log_id in part.spans)
         has_missing_money = is_trusted and serial in doubted
-        progress = DeviceProgress(part, self._state(night, part), missing, unsettled, is_forked, has_missing_money)
+        progress = DeviceProgress(
+            part,
+            self._state(night, part, is_doubted=has_missing_money),
+            missing,
+            unsettled,
+            is_forked,
+            has_missing_money,
+        )
         return replace(progress, state=DeviceState.WRITTEN_OFF) if self._is_written_off(night, progress) else progress
 
     def _trusted_seq(self, part: DeviceNight, log_id: bytes) -> int:
@@ -74,7 +81,7 @@ class _Gauge:
         cutoffs = self._holdings.views.trust.revocations.cuts(part.device.serial, log_id)
         return min(part.known[log_id], max((cutoff.seq for cutoff in cutoffs if cutoff is not None), default=0))
 
-    def _state(self, night: Night, part: DeviceNight) -> DeviceState:
+    def _state(self, night: Night, part: DeviceNight, *, is_doubted: bool) -> DeviceState:
         serial = part.device.serial
         if part.close is not None or night.is_corrections:
             return DeviceState.CLOSED
@@ -84,7 +91,7 @@ class _Gauge:
             return DeviceState.ACTIVE
         if serial in self._retired:
             return DeviceState.RETIRED
-        return DeviceState.SILENT if part.has_opened else DeviceState.NOT_OPENED
+        return DeviceState.SILENT if part.has_opened or is_doubted else DeviceState.NOT_OPENED
 
     def _is_written_off(self, night: Night, progress: DeviceProgress) -> bool:
         """A device that was lost for good is awaited again while it runs, except in the nights that it has left."""

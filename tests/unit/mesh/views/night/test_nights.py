@@ -215,6 +215,14 @@ def test_taps_that_only_wristbands_show_hold_up_the_night_until_a_write_off(even
     assert is_complete()
 
 
+def test_bar_whose_taps_only_wristbands_show_is_not_presented_as_unused(event, bars):
+    a, b = bars
+    do(a.close, b.close, a.open, a.close)
+    replica = event.replica()
+    second = measure_nights(replica, find_nights(replica.views), doubted={b.serial: 2})[1]
+    assert [one.state for one in second.devices] == ["closed", "silent"]
+
+
 def test_retired_bar_is_awaited_until_it_is_written_off(event, bars):
     a, b = bars
     a.close()
