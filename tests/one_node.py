@@ -18,6 +18,7 @@ from mesh.core.kinds import Lane
 from mesh.limits import HOPS_MAX
 from mesh.replication import events
 from mesh.replication.frontier import Branch
+from mesh.replication.ingest import VERIFY_AT_ONCE_ENTRIES_MAX
 from mesh.replication.messages import BatchMessage, Bye, Hello, Message, decode_message, encode_message
 from mesh.replication.node import Node
 from tests.factory import EnrolledDevice, LogWriter
@@ -137,8 +138,9 @@ def genesis_of(log: LogWriter) -> Genesis:
 
 def taken(batch: EntryBatch, log: LogWriter, *, branch: int = 0, parent: int | None = None) -> events.Accepted:
     """Return the expected effect for an attached batch from a peer."""
+    is_small = len(batch.ids) <= VERIFY_AT_ONCE_ENTRIES_MAX
     return events.Accepted(
-        batch, branch, genesis_of(log), on_disk=False, attached=True, parent=parent, signatures_verified=False
+        batch, branch, genesis_of(log), on_disk=False, attached=True, parent=parent, signatures_verified=is_small
     )
 
 

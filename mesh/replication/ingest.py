@@ -14,11 +14,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch
+from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch, verify_tip
 from mesh.core.entry import Position, decode_entry, entry_id
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane
@@ -43,6 +43,23 @@ OWN_BRANCH: Final = 0
 COMPARISONS_MAX: Final = 64
 """Batches that may wait for a store read at once. Further ones are dropped, and anti-entropy fetches them again."""
 _SAMPLE_ENTRIES: Final = 2 * ACKNOWLEDGEMENT_LOG_ENTRIES
+VERIFY_AT_ONCE_ENTRIES_MAX: Final = 8
+"""Batches up to this size are fully verified on arrival, which costs less than reading them back from the store."""
+
+
+def authenticate(batch: EntryBatch, log_key: bytes) -> EntryBatch:
+    """Verify the batch's last signature, or raise `BadSignature`. Hash links tie the earlier entries to that one.
+
+    A small batch is returned with `is_signed` if all its signatures are valid. Any other is left to background
+    verification, because a bad signature below the tip is the fault of the author and not of the relay.
+    """
+    verify_tip(batch, log_key)
+    count = len(batch.ids)
+    if count > VERIFY_AT_ONCE_ENTRIES_MAX:
+        return batch
+    if count > 1 and first_bad_signature(batch.front(count - 1), log_key) is not None:
+        return batch
+    return replace(batch, is_signed=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch, verify_tip
+from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, Position, entry_id, verify_signature
 from mesh.core.kinds import Role
 from mesh.core.quota import Quotas
@@ -40,7 +40,7 @@ from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier, LogState
-from mesh.replication.ingest import Ingester
+from mesh.replication.ingest import Ingester, authenticate
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
@@ -398,9 +398,7 @@ class Node:
             return
         if log_id not in link.requested and genesis.certificate.log_key != link.peer.log_key:
             raise UnsolicitedBatch("unsolicited batch: the log was not requested, and the peer is not its author")
-        batch = validate_batch(log_id, entries, message.blob)
-        # Hash links tie the earlier entries to the last one. Their own signatures are verified in the background.
-        verify_tip(batch, genesis.certificate.log_key)
+        batch = authenticate(validate_batch(log_id, entries, message.blob), genesis.certificate.log_key)
         self._progress.on_batch(link_id, log_id, message.count, len(message.blob), now)
         if log is None:
             verify_signature(genesis.entry, genesis.certificate.log_key)

@@ -1,8 +1,8 @@
 """Background verification of the signatures that were skipped on arrival.
 
-Only the last signature of a batch is verified when it is received. The rest wait while a bulk sync is running, for at
-most `_WAIT_S_MAX`. A bad signature found here is the fault of the author, never of a relay: a verified later entry
-commits to it through the hash chain.
+Only the last signature of a large batch is verified when it is received. The rest wait while a bulk sync is running,
+for at most `_WAIT_S_MAX`. A bad signature found here is the fault of the author, never of a relay: a verified later
+entry commits to it through the hash chain.
 """
 
 from __future__ import annotations

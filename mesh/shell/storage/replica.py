@@ -4,7 +4,8 @@ One task writes the queue with group commits. When the queue is full, links stop
 applies backpressure. Reads use a separate connection, and wait for earlier writes to commit.
 
 A commit survives a process crash but not a power cut. Commits are synced at most once per `REPLICA_SYNC_S`, and only
-then reported as durable (docs/adr/0033).
+then reported as durable (docs/adr/0033). Every commit rewrites an index page for each log in it, so under steady
+traffic the queue is committed only just before each sync, unless somebody is waiting to read it.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME, ThreadRunner
 _Result = TypeVar("_Result")
 _BATCH_BYTES: Final = 4 * 1024 * 1024
 _COALESCE_S: Final = 0.05
-"""Writes accumulate for this long, unless a batch fills up or a flush is requested."""
+"""Writes accumulate for at least this long, unless a batch fills up or a flush is requested."""
+PROMPT_COMMITS: Final = 32
+"""A burst of this many commits does not wait for a sync. The allowance recovers by one commit per `REPLICA_SYNC_S`."""
 
 
 Heights: TypeAlias = "dict[bytes, int]"
@@ -59,7 +62,10 @@ class Replica:
         self._synced_at = -math.inf
         self._changed = trio.Condition()
         self._wake = trio.Event()
-        self._flush_requested = trio.Event()
+        self._commit_timer = trio.CancelScope()
+        self._commit_by = math.inf
+        """The time by which a reader or a full batch needs the next commit."""
+        self._allowance_full_at = -math.inf
 
     def put(self, write: Callable[[BatchStore], None], size: int) -> None:
         """Queue one write of about `size` bytes; order is kept."""
@@ -68,7 +74,11 @@ class Replica:
         self._enqueued += 1
         self._wake.set()
         if self._queued_bytes >= _BATCH_BYTES:
-            self._flush_requested.set()
+            self._commit_within(0)
+
+    def _commit_within(self, delay_s: float) -> None:
+        self._commit_by = min(self._commit_by, trio.current_time() + delay_s)
+        self._commit_timer.deadline = min(self._commit_timer.deadline, self._commit_by)
 
     async def wait_for_room(self) -> None:
         if self._queued_bytes <= REPLICA_PENDING_BYTES_MAX:
@@ -78,10 +88,10 @@ class Replica:
                 await self._changed.wait()
 
     async def flushed(self, *, hurry: bool = True) -> None:
-        """Wait until all writes queued so far are committed. `hurry` skips the coalescing delay."""
+        """Wait until all writes queued so far are committed. Without `hurry`, allow for a short coalescing delay."""
         target = self._enqueued
-        if hurry:
-            self._flush_requested.set()
+        if self._queue:
+            self._commit_within(0 if hurry else _COALESCE_S)
         async with self._changed:
             while self._committed < target:
                 await self._changed.wait()
@@ -112,9 +122,7 @@ class Replica:
             if not self._wake.is_set():
                 continue
             self._wake = trio.Event()
-            with trio.move_on_after(_COALESCE_S):
-                await self._flush_requested.wait()
-            self._flush_requested = trio.Event()
+            await self._coalesce()
             # Later writes wait for the next round, or a bulk sync would be split into many tiny transactions.
             target, changed = self._enqueued, self.take_changed_heights()
             while self._committed < target:
@@ -129,6 +137,19 @@ class Replica:
             self._unsynced |= changed
             if self._queue:
                 self._wake.set()
+
+    async def _coalesce(self) -> None:
+        """Let writes accumulate: briefly while the allowance of prompt commits lasts, otherwise until the next sync."""
+        now = trio.current_time()
+        commit_at = now + _COALESCE_S
+        if self._allowance_full_at > now + (PROMPT_COMMITS - 1) * REPLICA_SYNC_S:
+            commit_at = max(commit_at, self._synced_at + REPLICA_SYNC_S)
+        with trio.move_on_at(min(commit_at, self._commit_by)) as self._commit_timer:
+            await trio.sleep_forever()
+        now, self._commit_by = trio.current_time(), math.inf
+        self._allowance_full_at = min(
+            max(self._allowance_full_at, now) + REPLICA_SYNC_S, now + (PROMPT_COMMITS + 1) * REPLICA_SYNC_S
+        )
 
     def _sync_due(self) -> float:
         is_needed = bool(self._unsynced) or self._synced < self._sync_wanted <= self._committed

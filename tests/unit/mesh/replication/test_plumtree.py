@@ -8,6 +8,7 @@ from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.events import Accepted, LinkDown, Note, ReadBack, ReadBackDone, Revoked, Serve
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Frontier, LogSummary, Segment
+from mesh.replication.ingest import VERIFY_AT_ONCE_ENTRIES_MAX
 from mesh.replication.messages import Announce, BucketLogs, Digest, FrontierPart, Missing, Prune, Want
 from mesh.replication.plumtree import IDLE_LOG_S, PUSHED_BYTES_MAX
 from tests.factory import LogWriter
@@ -103,6 +104,25 @@ def test_batch_with_an_unverified_tip_is_pushed_from_the_store():
     assert served == pushed(TO_RELAY, log, 3, 4)
     assert served.blob == b""
     assert SentMessage(TO_RELAY, announce(log)) in bar.ticks(ANNOUNCE_PAUSE_S)
+
+
+@pytest.mark.parametrize("count", range(1, VERIFY_AT_ONCE_ENTRIES_MAX + 2))
+def test_only_a_small_batch_is_fully_verified_on_arrival(count):
+    bar, log = with_subscriber()
+    for _ in range(count):
+        log.append(KIND, b"")
+    accepted, _ = bar.hears_run(FROM_AUTHOR, run_of(log, 3))
+    assert accepted.signatures_verified == (count <= VERIFY_AT_ONCE_ENTRIES_MAX)
+
+
+@pytest.mark.parametrize("forged", range(3))
+def test_small_batch_with_a_bad_signature_is_relayed_and_left_to_the_verifier(forged):
+    bar, log = with_subscriber()
+    for index in range(4):
+        (log.append_forged if index == forged else log.append)(KIND, b"")
+    accepted, served = bar.hears_run(FROM_AUTHOR, run_of(log, 3))
+    assert not accepted.signatures_verified and not accepted.run.is_signed
+    assert served == pushed(TO_RELAY, log, 3, 6)
 
 
 def test_prune_stops_pushes_until_the_next_want():
