@@ -64,7 +64,9 @@ MOVED_MODULES: Final[dict[str, str]] = {
     "mesh.views.till_day": "mesh.views.register.day",
     "mesh.views.till_report": "mesh.views.register.z_report",
     "mesh.views.till_sold": "mesh.views.register.sales",
-    "mesh.views.trust": "mesh.views.membership.trust",
+    "mesh.views.membership.trust": "mesh.replication.trust",
+    "mesh.views.tables": "mesh.core.tables",
+    "mesh.views.trust": "mesh.replication.trust",
     "mesh.views.vat": "mesh.views.register.vat",
     "mesh.views.venue_document": "mesh.views.config.document",
     "mesh.views.voucher_number": "mesh.views.register.voucher_number",
@@ -265,7 +267,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "mesh.shell.identity.enrolment": {"OtherVenue": "VenueMismatch", "check_answer": "validate_response"},
     "mesh.shell.identity.signers": {"Key": "RawKey", "OtherProcess": "SignerUsedAfterFork"},
-    "mesh.shell.office.authority": {"PutBack": "AuthorityRestored"},
+    "mesh.shell.office.authority": {
+        "PutBack": "AuthorityRestored",
+        "open_manager": "mesh.shell.office.manager:open_manager",
+    },
     "mesh.shell.office.venue": {
         "accept_answer": "accept_response",
         "answer_again": "repeat_response",

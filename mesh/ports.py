@@ -1,16 +1,63 @@
-"""Interfaces to keys, storage and the network. `mesh.shell` implements them, and so do the simulator and tests."""
+"""Interfaces to the application, keys, storage and the network. The simulator and tests implement them too."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Protocol
 
-from mesh.core.chain import EntryBatch, PackedBatch
+from mesh.core.chain import EntryBatch, Genesis, PackedBatch
 from mesh.core.entry import Position
+from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Domain
+from mesh.core.tables import Tables
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
+
+
+class Application(Protocol):
+    """The state that a program derives from the replicated logs. The host ignores the results of these methods.
+
+    The state must depend only on which entries, forks and revocations are known, not on their order. Whatever is not in
+    `tables` is lost at a restart, and is then rebuilt by the calls other than :meth:`fold`.
+    """
+
+    @property
+    def tables(self) -> Tables:
+        """The state that checkpoints save."""
+        ...
+
+    @property
+    def changing(self) -> AbstractContextManager[object]:
+        """The lock that a running host holds while it calls the methods below, or takes a checkpoint."""
+        ...
+
+    @property
+    def replayed_kinds(self) -> AbstractSet[int]:
+        """The kinds of control entries that a checkpoint retains for :meth:`fold_control`."""
+        ...
+
+    def open_log(self, log_id: bytes, genesis: Genesis, /) -> object:
+        """Register a log whose genesis a checkpoint covers."""
+        ...
+
+    def fold(self, batch: EntryBatch, genesis: Genesis, untrusted_from: int | None, /) -> object:
+        """Apply new entries, which may be on any branch or follow a gap. A log's genesis comes first."""
+        ...
+
+    def fold_control(self, batch: EntryBatch, genesis: Genesis, /) -> object:
+        """Apply entries that a checkpoint retained."""
+        ...
+
+    def contest(self, log_id: bytes, genesis: Genesis, from_seq: int, /) -> object:
+        """Distrust a log from a fork or a bad signature on."""
+        ...
+
+    def revoke(self, statement: RevocationStatement, /) -> object:
+        """Apply a verified revocation."""
+        ...
 
 
 class StatementSigner(Protocol):

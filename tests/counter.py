@@ -27,7 +27,7 @@ from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.register.vouchers import Redemption, VouchersView
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding

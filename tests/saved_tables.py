@@ -1,6 +1,6 @@
 """A checkpoint in memory, for testing that a view's state survives a restart."""
 
-from mesh.views.tables import Tables
+from mesh.core.tables import Tables
 
 
 class SavedInMemory:

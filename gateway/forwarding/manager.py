@@ -236,7 +236,7 @@ async def open_upstreams(
         if backends:
             nursery.start_soon(upstreams.run_backends)
             device.alerts.add_source(upstreams.alerts)
-            device.alerts.add_fault_source(upstreams.faults)
+            device.faults.add_source(upstreams.faults)
         if is_backend_only(addresses):
             notify(addresses[0], BackendWarning(f"{BACKEND_ONLY_PROBLEM}. To do: {BACKEND_ONLY_REMEDY}"))
         device.upstreams = upstreams.statuses

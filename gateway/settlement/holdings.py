@@ -15,12 +15,12 @@ from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Lane
 from mesh.core.quota import Quotas
+from mesh.core.tables import Table, Tables
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
-from mesh.views.tables import Table, Tables
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""
@@ -114,7 +114,7 @@ class LedgerHoldings:
 
     def fold_all(self, after_log: Callable[[int], None] = lambda entries: None) -> None:
         """Fold the entries that the tables lack. `after_log` gets the number for each log, and may save the tables."""
-        views, coverage = self.views, Coverage(self.views.tables)
+        views, coverage = self.views, Coverage(self.views)
         for log_id in self._folded:
             views.open_log(log_id, self.geneses[log_id])
         for log_id, entry in coverage.retained():

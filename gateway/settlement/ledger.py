@@ -38,7 +38,7 @@ from mesh.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.entries.tap_validation import LogAuthor, abort_applies
 from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
 from mesh.views.wristbands.accounting import apply_rules
 from mesh.views.wristbands.history import TapRecords

@@ -25,11 +25,11 @@ from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.tap_validation import author_of
 from mesh.entries.transaction import Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
+from mesh.replication.trust import TrustView
 from mesh.views.config.document import VenueConfigView
 from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.lists.staff import StaffView
 from mesh.views.lists.stock import StockView
-from mesh.views.membership.trust import TrustView
 
 MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""

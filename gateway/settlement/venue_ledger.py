@@ -32,6 +32,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.quota import Quotas
+from mesh.core.tables import Tables
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
@@ -42,7 +43,6 @@ from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.register.sales import product_names
-from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.cases import assess_cases

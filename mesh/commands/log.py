@@ -15,11 +15,11 @@ from mesh.core.certificate import parse_venue_root
 from mesh.entries.definition import DisplayValue
 from mesh.entries.table import entry_fields, kind_name
 from mesh.errors import PeerError, StorageError
+from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
 from mesh.shell.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
 from mesh.shell.system.output import Json
-from mesh.views.membership.trust import LogTrust
 
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 _SEQ = click.IntRange(min=0)

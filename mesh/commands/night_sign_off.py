@@ -17,7 +17,8 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import fetch_entries, network_options, office_command, publishing_advice, sync_with_devices
 from mesh.entries.night_mark import SignOffType
 from mesh.shell.devices.device import Device
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority, open_manager
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.revoke import resolve_devices
 from mesh.shell.office.sign_off import SignedOff, check_reason, end_event, resume_event, sign_off
 from mesh.views.night.remedies import Remedies

@@ -61,7 +61,7 @@ class Publication:
         retired = {issued.serial for issued in authority.issued()} - {
             issued.serial for issued in authority.active_devices()
         }
-        publishing = PublishingRound(program.network, retired)
+        publishing = PublishingRound(program.device, program.network, retired)
         async with trio.open_nursery() as nursery:
 
             async def until_stopped() -> None:

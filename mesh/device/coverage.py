@@ -8,18 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import charged_bytes
-from mesh.entries.fields import KIND
+from mesh.core.tables import Table
+from mesh.ports import Application
 from mesh.replication.frontier import Branch, Frontier
-from mesh.views.device_views import REPLAYED_KINDS
-from mesh.views.tables import Table, Tables
-
-_RETAINED_KINDS: Final = REPLAYED_KINDS | {Kind.FORK_PROOF, Kind.REVOCATION}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +46,9 @@ def _decode(data: Any) -> CoveredLog:
 class Coverage:
     """The record of folded entries. Report each batch to :meth:`add`, and call :meth:`update` before saving."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, application: Application) -> None:
+        tables = application.tables
+        self._retained_kinds = {Kind.FORK_PROOF, Kind.REVOCATION, *application.replayed_kinds}
         self.logs: Table[CoveredLog] = tables.open("covered logs", decode=_decode, encode=_encode)
         self._retained: Table[tuple[bytes, bytes]] = tables.open("retained entries", decode=tuple)
         self._sizes: dict[bytes, int] = {}
@@ -68,8 +67,8 @@ class Coverage:
         self._changed.add(batch.log_id)
         self.uncovered += len(batch.ids)
         if genesis.lane is Lane.CONTROL:
-            for fields, identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
-                if fields[KIND] in _RETAINED_KINDS:
+            for (*_, kind, _), identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
+                if kind in self._retained_kinds:
                     self._retained[identifier] = batch.log_id, entry
 
     def size_bytes(self, log_id: bytes) -> int:

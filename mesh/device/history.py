@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Lane
+from mesh.device.own_logs import RecoveredLogs
 from mesh.replication.frontier import Branch, LogState
 from mesh.views.sales.log_order import money_logs
 
@@ -41,26 +41,6 @@ def ordered_money_logs(logs: Sequence[LogState], own_store: AbstractSet[bytes]) 
     """Return a device's money logs, oldest first. Lost logs precede those that it wrote without knowing them."""
     returned = money_logs(log for log in logs if log.log_id not in own_store)
     return money_logs(logs, [log.log_id for log in returned])
-
-
-@dataclass(frozen=True, slots=True)
-class RecoveredLogs:
-    """The logs of a device of which peers have returned entries."""
-
-    heads: tuple[KnownHead, ...] = ()
-    """Oldest first."""
-    money_heads: frozenset[KnownHead] = frozenset()
-    predecessors: frozenset[bytes] = frozenset()
-    """The logs that their geneses list."""
-    entries: int = 0
-    money_entries: int = 0
-
-    def merge_into(self, own_heads: Sequence[KnownHead]) -> list[KnownHead]:
-        """Return the heads for a new genesis, oldest first, given those that the device wrote to own.db."""
-        recovered = {head.log_id: head for head in self.heads}
-        merged = [max(head, recovered.pop(head.log_id, head), key=lambda one: one.seq) for head in own_heads]
-        split = max((index + 1 for index, head in enumerate(merged) if head.log_id in self.predecessors), default=0)
-        return [*merged[:split], *recovered.values(), *merged[split:]]
 
 
 def find_recovered(logs: Sequence[LogState], own_store: AbstractSet[bytes]) -> RecoveredLogs:

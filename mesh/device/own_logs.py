@@ -17,7 +17,6 @@ from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, 
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce
-from mesh.device.history import RecoveredLogs
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
@@ -38,6 +37,26 @@ class EntryDraft:
     def slot(self) -> LogSlot:
         """The log that the entry goes to."""
         return ACKNOWLEDGEMENTS if self.lane is Lane.CONTROL and self.kind in ACKNOWLEDGEMENT_KINDS else self.lane
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveredLogs:
+    """The logs of a device of which peers have returned entries."""
+
+    heads: tuple[KnownHead, ...] = ()
+    """Oldest first."""
+    money_heads: frozenset[KnownHead] = frozenset()
+    predecessors: frozenset[bytes] = frozenset()
+    """The logs that their geneses list."""
+    entries: int = 0
+    money_entries: int = 0
+
+    def merge_into(self, own_heads: Sequence[KnownHead]) -> list[KnownHead]:
+        """Return the heads for a new genesis, oldest first, given those that the device wrote to own.db."""
+        recovered = {head.log_id: head for head in self.heads}
+        merged = [max(head, recovered.pop(head.log_id, head), key=lambda one: one.seq) for head in own_heads]
+        split = max((index + 1 for index, head in enumerate(merged) if head.log_id in self.predecessors), default=0)
+        return [*merged[:split], *recovered.values(), *merged[split:]]
 
 
 class OpenLogs:

@@ -16,11 +16,14 @@ from mesh.core.bundle_key import may_hold_card_key
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.revocation import RevocationStatement
+from mesh.core.tables import Tables
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.rules import RULES_INITIAL, RULES_WRITERS
 from mesh.entries.staff import decode_staff
 from mesh.entries.tap_body import TapValues
 from mesh.entries.tap_validation import TapValidation
+from mesh.replication.trust import TrustView
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.lists.staff import StaffView
@@ -28,7 +31,6 @@ from mesh.views.lists.stock import StockView
 from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.rules_version import RulesView
-from mesh.views.membership.trust import TrustView
 from mesh.views.monitoring.closes import NIGHT_KINDS, ClosesView, Signed
 from mesh.views.monitoring.confirmations import ConfirmationsView
 from mesh.views.monitoring.couriers import PickupsView
@@ -45,7 +47,6 @@ from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.approvals import ApprovalsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
-from mesh.views.tables import Tables
 from mesh.views.wristbands.caps import TillTotalsView
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.published_proofs import PublishedProofsView
@@ -53,7 +54,7 @@ from mesh.views.wristbands.view import InternPool, WristbandsView
 
 
 class DeviceViews:
-    """The state derived from all logs that a device stores.
+    """The state derived from all logs that a device stores: the payment system's `mesh.ports.Application`.
 
     Acknowledgements of `own_logs` are verified on arrival. That set is not copied, so the caller can add to it later.
     """
@@ -98,6 +99,9 @@ class DeviceViews:
         self.urgent_updates = UrgentUpdatesView(root, self.cards, tables)
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
+        self.replayed_kinds = REPLAYED_KINDS
+        self.on_conflicts: Callable[[Sequence[bytes]], None] = lambda wristbands: None
+        """Observer of the results of :meth:`fold`, :meth:`contest` and :meth:`revoke`."""
         self.cards.rules = self.money_rules
         self.cards.judged = self._fold_taps
         self.changing: AbstractContextManager[object] = nullcontext()
@@ -131,7 +135,7 @@ class DeviceViews:
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
             self.urgent_updates.fold_aborts(run)
-            return self.cards.fold(run)
+            return self._report(self.cards.fold(run))
         self.trust.fold(run)
         self.receipts.fold_entries(run, genesis)
         if genesis.lane is Lane.CONTROL:
@@ -160,7 +164,16 @@ class DeviceViews:
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> list[bytes]:
         """Distrust a log from `from_seq` on. Return the ids of the wristbands that have a new conflict."""
         self.cards.open_log(log_id, genesis)
-        return self.cards.contest(log_id, from_seq)
+        return self._report(self.cards.contest(log_id, from_seq))
+
+    def revoke(self, statement: RevocationStatement) -> list[bytes]:
+        """Apply a revocation. Return the ids of the wristbands that have a new conflict."""
+        return self._report(self.cards.revoke(statement))
+
+    def _report(self, conflicted: list[bytes]) -> list[bytes]:
+        if conflicted:
+            self.on_conflicts(conflicted)
+        return conflicted
 
     def fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
         """Apply the bodies of control entries. :meth:`fold` does so; call this for a checkpoint's `REPLAYED_KINDS`."""

@@ -99,7 +99,7 @@ async def serve(
     fiscal = FiscalDeadline(device, lambda: journal.receipt)
     await fiscal.open()
     device.fiscal = fiscal.status
-    device.alerts.add_fault_source(fiscal.faults)
+    device.faults.add_source(fiscal.faults)
     send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
     attached = await open_equipment(device, lambda: venue.currency, send, equipment)
     attached.register.translate = screens.texts.translate

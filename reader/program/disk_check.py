@@ -80,7 +80,7 @@ async def monitor_disk(health: DiskHealth, device: Device, notify: Callable[[str
     Raises `StorageError` if a probe fails, which terminates the process like any failed write.
     """
     free_bytes = partial(device.surroundings.free_bytes, device.identity.directory)
-    device.alerts.add_fault_source(lambda: [Fault(FaultCode.DISK_SLOW)] if health.is_slow else [])
+    device.faults.add_source(lambda: [Fault(FaultCode.DISK_SLOW)] if health.is_slow else [])
     was_blocked = False
     await _probe_write(health, device)
     while True:

@@ -13,7 +13,7 @@ from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
 from mesh.entries.wristband_record import WristbandRecord
 from mesh.ports import StatementSigner
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding

@@ -86,10 +86,10 @@ def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again
         await sold(life, evening.band)  # The sale that reveals the slow disk still completes.
         said = await refused(life, evening.band)
         assert "too slow" in said and "Nothing was charged" in said and "another reader" in said
-        assert [fault.code for fault in life.device.alerts.faults()] == ["disk_slow"]
+        assert [fault.code for fault in life.device.faults.current()] == ["disk_slow"]
         bar.machine.sync_s = WELL_S
         await trio.sleep(3 * POLL_INTERVAL_S)
-        assert life.device.alerts.faults() == ()
+        assert life.device.faults.current() == ()
         await sold(life, evening.band)
 
     assert bar.live(night)

@@ -9,10 +9,10 @@ from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBat
 from mesh.core.kinds import Role
 from mesh.core.revocation import parse_revocation
 from mesh.core.succession import sign_succession
+from mesh.core.tables import Tables
 from mesh.limits import STORE_EPOCHS_MAX
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from mesh.views.tables import Tables
 from tests.factory import Venue
 from tests.saved_tables import save
 

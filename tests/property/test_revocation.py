@@ -27,7 +27,7 @@ from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.view import WristbandsView
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import Mote, World, runs_of

@@ -33,8 +33,8 @@ async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path,
     await edit_document(venue, ConfigEdit(per_tap_cap_minor=2000))
     office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HOST, bar.port) for bar in bars))
     notify = office.device.notify
-    office.device.notify = lambda notice: isinstance(notice, PeerInSync) or notify(notice)
-    publishing = PublishingRound(office, retired=())
+    office.device.on_notice = lambda notice: isinstance(notice, PeerInSync) or notify(notice)
+    publishing = PublishingRound(office.device, office, retired=())
     await publishing.run()
     assert (len(publishing.reached), publishing.unreached(), publishing.was_in_sync) == (len(bars), [], False)
     assert {bar.device.venue.document().per_tap_cap_minor for bar in bars} == {2000}

@@ -14,7 +14,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import LOG_KEY_FILE, FileKey, load_private_key
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, Authority, open_authority, open_manager
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, Authority, open_authority
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.venue import accept_response, create_venue, repeat_response
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.views.config.automerge_document import ConfigFields

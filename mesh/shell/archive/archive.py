@@ -13,6 +13,7 @@ from zipfile import ZipFile
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
 from mesh.core.kinds import Role
+from mesh.core.tables import Tables
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.shell.archive.container import BadArchive, create_signed_zip, open_signed_zip, open_unauthenticated_zip
 from mesh.shell.archive.holdings import ArchiveHoldings
@@ -26,7 +27,6 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus
 from mesh.views.night.report import NightReport, Severity
 from mesh.views.night.scope import NoSuchNight
-from mesh.views.tables import Tables
 
 SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
 MANIFEST: Final = "manifest.json"

@@ -20,6 +20,7 @@ from mesh.core.entry import ENTRY_VERSION, NO_PREV
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
+from mesh.core.tables import Tables
 from mesh.entries.fields import TIME_MS
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_KIND_MAX
@@ -28,7 +29,6 @@ from mesh.shell.archive.logs import archived_log_ids, read_log
 from mesh.shell.archive.manifest import Manifest, WithheldEntry
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.device_views import DeviceViews
-from mesh.views.tables import Tables
 
 
 class _StatedConfigView(VenueConfigView):

@@ -1,4 +1,4 @@
-"""Background task that saves the views to checkpoint.db, so that a restart folds only the entries after them.
+"""Background task that saves the application's tables to checkpoint.db, so that a restart folds only newer entries.
 
 A checkpoint is committed only when the entries that it covers are durable; otherwise a power cut would invalidate it.
 A failed write costs time at the next start but no data, so it raises a warning and the device keeps running.
@@ -16,12 +16,12 @@ import trio
 
 from mesh.device.coverage import Coverage
 from mesh.errors import StorageError
+from mesh.ports import Application
 from mesh.replication.frontier import Frontier
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.storage.checkpoint_file import CheckpointFile
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import Runtime
-from mesh.views.device_views import DeviceViews
 
 BULK_FACTOR: Final = 125
 """While entries pour in, checkpoints are this many times rarer, because each would rewrite most wristbands."""
@@ -37,13 +37,13 @@ class Checkpointer:
     def __init__(
         self,
         file: CheckpointFile,
-        views: DeviceViews,
+        application: Application,
         coverage: Coverage,
         frontier: Frontier,
         priority: TapPriority,
         runtime: Runtime,
     ) -> None:
-        self._file, self._views, self._coverage, self._frontier = file, views, coverage, frontier
+        self._file, self._application, self._coverage, self._frontier = file, application, coverage, frontier
         self._priority, self._in_thread, self._interval = priority, runtime.in_thread, runtime.checkpoint_entries
         self._due = trio.Event()
         self._failure: StorageError | None = None
@@ -102,9 +102,9 @@ class Checkpointer:
     def _begin(self) -> Generator[bool]:
         self.begun += 1
         self._is_saving = True
-        with self._views.changing:
+        with self._application.changing:
             self._coverage.update(self._frontier)
-            return self._file.save(self._views.tables.begin_save())
+            return self._file.save(self._application.tables.begin_save())
 
     async def _write(self, steps: Iterator[bool]) -> None:
         has_more = True
@@ -121,9 +121,9 @@ class Checkpointer:
         return True
 
     def _end(self) -> None:
-        with self._views.changing:
+        with self._application.changing:
             self._file.publish()
-            self._views.tables.end_save(self._file)
+            self._application.tables.end_save(self._file)
         self._failure, self._is_saving = None, False
         self.written += 1
 

@@ -8,10 +8,14 @@ from dataclasses import replace
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Lane
-from mesh.device.history import RecoveredLogs, find_recovered, head_of, lacks_money_entries, ordered_money_logs
+from mesh.device.history import find_recovered, head_of, lacks_money_entries, ordered_money_logs
+from mesh.device.own_logs import RecoveredLogs
 from mesh.replication.frontier import LogState
 from mesh.shell.identity.keys import Identity
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
+from mesh.shell.storage.damage import MARKER_SUFFIX, is_missing_or_empty
 from mesh.shell.storage.high_water import LOST_HEADS_MAX, HighWaterFile, HighWaterMark
+from mesh.shell.storage.store import OWN_FILE
 
 
 class OwnHistory:
@@ -87,3 +91,12 @@ class OwnHistory:
         )
         has_lost_entries = bool(entries or self.mark.lost or self.mark.skipped_to)
         self.is_incomplete = has_lost_entries and lacks_money_entries(logs, self.mark.lost)
+
+
+def note_missing_store(identity: Identity) -> None:
+    """Record that own.db is lost if no high-water mark can show that later, as after an earlier release."""
+    directory = identity.directory
+    traces = (directory / (OWN_FILE + MARKER_SUFFIX), directory / CHECKPOINT_FILE)
+    if is_missing_or_empty(directory / OWN_FILE) and not all(map(is_missing_or_empty, traces)):
+        high_water = HighWaterFile(directory, identity.certificate.log_key)
+        high_water.update(lambda mark: replace(mark, must_skip=mark.must_skip or mark.head is None))

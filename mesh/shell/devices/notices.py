@@ -5,9 +5,29 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from mesh.core.certificate import DeviceCertificate
-from mesh.core.revocation import RevocationStatement
+from mesh.shell.devices.host_notices import (
+    DownloadPlanned,
+    ForkDetected,
+    HostNotice,
+    OperatorNote,
+    PeerConnected,
+    PeerDisconnected,
+    PeerInSync,
+    RevocationReceived,
+)
 from mesh.views.wristbands.standing import Conflict
+
+__all__ = [
+    "DeviceNotice",
+    "DoubleSpendDetected",
+    "DownloadPlanned",
+    "ForkDetected",
+    "OperatorNote",
+    "PeerConnected",
+    "PeerDisconnected",
+    "PeerInSync",
+    "RevocationReceived",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,65 +38,4 @@ class DoubleSpendDetected:
     case: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class ForkDetected:
-    """A log is untrusted from `from_seq` on, because it has two entries with one seq or a bad signature."""
-
-    log_id: bytes
-    from_seq: int
-
-
-@dataclass(frozen=True, slots=True)
-class RevocationReceived:
-    """A revocation was received, or loaded at startup. Per device, the statement with the highest number applies."""
-
-    statement: RevocationStatement
-
-
-@dataclass(frozen=True, slots=True)
-class DownloadPlanned:
-    """A peer is about to send this much of one log."""
-
-    log_id: bytes
-    entries: int
-    bytes: int
-
-
-@dataclass(frozen=True, slots=True)
-class OperatorNote:
-    text: str
-
-
-@dataclass(frozen=True, slots=True)
-class PeerConnected:
-    """Both ends accepted a link, and replication begins."""
-
-    peer: DeviceCertificate
-
-
-@dataclass(frozen=True, slots=True)
-class PeerDisconnected:
-    """A link ended. `reason` is human-readable."""
-
-    peer: DeviceCertificate
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class PeerInSync:
-    """A peer and this device store the same entries, `seconds` after connecting."""
-
-    peer: DeviceCertificate
-    seconds: float
-
-
-DeviceNotice: TypeAlias = (
-    DoubleSpendDetected
-    | ForkDetected
-    | RevocationReceived
-    | DownloadPlanned
-    | OperatorNote
-    | PeerConnected
-    | PeerDisconnected
-    | PeerInSync
-)
+DeviceNotice: TypeAlias = DoubleSpendDetected | HostNotice

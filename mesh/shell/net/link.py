@@ -15,7 +15,7 @@ from mesh.device.outbox import LogTransfer, Outbox
 from mesh.limits import KEEPALIVE_S
 from mesh.replication.events import LinkSlow, Received, Serve
 from mesh.replication.node import TIMED_OUT
-from mesh.shell.devices.device import Device
+from mesh.shell.devices.host import Host
 from mesh.shell.net.tcp_monitor import TcpMonitor
 
 READ_BYTES: Final = 256 * 1024
@@ -88,7 +88,7 @@ class Link:
             self.scope.deadline = min(self.scope.deadline, trio.current_time() + GOODBYE_S)
         self._wake.set()
 
-    async def run(self, device: Device) -> None:
+    async def run(self, device: Host) -> None:
         """Transfer data until either side ends the link. Afterwards `closing` has the reason."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read, device, nursery.cancel_scope)
@@ -96,7 +96,7 @@ class Link:
             await self._write(device)
             nursery.cancel_scope.cancel()
 
-    async def _watch_stalls(self, device: Device) -> None:
+    async def _watch_stalls(self, device: Host) -> None:
         """Report data that is arriving but not yet readable as a sign of life. Never wakes on a healthy link."""
         pause_s = STALL_S
         while True:
@@ -107,7 +107,7 @@ class Link:
                 device.post(LinkSlow(self.number))
                 device.post(Received(self.number, b""))
 
-    def _record_read(self, device: Device) -> None:
+    def _record_read(self, device: Host) -> None:
         now = self._read_at = trio.current_time()
         self._stall_timer.deadline = now + STALL_S
         if now >= self._polled_at + POLL_S:
@@ -115,7 +115,7 @@ class Link:
             if self._monitor.is_slow():
                 device.post(LinkSlow(self.number))
 
-    async def _read(self, device: Device, scope: trio.CancelScope) -> None:
+    async def _read(self, device: Host, scope: trio.CancelScope) -> None:
         while True:
             await device.precedence.yield_to_tap()
             try:
@@ -135,7 +135,7 @@ class Link:
             await device.replica.wait_for_room()
         scope.cancel()
 
-    async def _receive(self, device: Device) -> bytes:
+    async def _receive(self, device: Host) -> bytes:
         """Read until a frame is complete, the stream ends or `GATHER_S` has passed."""
         wanted = device.node.wanted_bytes(self.number)
         first = await self.stream.receive_some(READ_BYTES)
@@ -148,7 +148,7 @@ class Link:
             await device.precedence.yield_to_tap()
         return b"".join(parts)
 
-    async def _write(self, device: Device) -> None:
+    async def _write(self, device: Host) -> None:
         try:
             while True:
                 size = self._monitor.write_bytes()
@@ -171,7 +171,7 @@ class Link:
             # The stream is broken, so the remaining output is dropped.
             self.closing = self.closing or _describe_error(error)
 
-    async def _read_log(self, device: Device, job: LogTransfer) -> None:
+    async def _read_log(self, device: Host, job: LogTransfer) -> None:
         log_id = job.effect.log_id
         read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=CHUNKS_PER_READ)
         located = await device.read_store(log_id, read)
@@ -179,7 +179,7 @@ class Link:
             device.post(located)
 
 
-def _log_key(device: Device, log_id: bytes) -> bytes:
+def _log_key(device: Host, log_id: bytes) -> bytes:
     return device.node.frontier.logs[log_id].genesis.certificate.log_key
 
 

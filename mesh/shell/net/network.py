@@ -26,7 +26,7 @@ from mesh.replication.messages import Bye, encode_message
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, TAKE_TURNS, Overlay
 from mesh.replication.overlay_events import Event, LinkClosed, LinkInSync, LinkOpened, LinkReady
 from mesh.replication.overlay_gateway import GatewayOverlay, entries_by_node
-from mesh.shell.devices.device import Device
+from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery
 from mesh.shell.net.duplicate_identity import OTHER_INSTANCE, DuplicateDetector
 from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_link_local, listen_ipv6
@@ -70,7 +70,7 @@ class NetworkSettings:
 class Network:
     """The implementation of `mesh.ports.Links` for a device. `report` receives messages for the operator."""
 
-    device: Device
+    device: Host
     settings: NetworkSettings
     report: Callable[[str], None] = field(default=lambda text: None)
     transport: LinkTransport | None = None

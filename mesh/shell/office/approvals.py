@@ -9,7 +9,8 @@ from mesh.core.approval import Approval
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.wristband_record import key_id
 from mesh.errors import LocalError
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, find_device, open_authority, open_manager
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, find_device, open_authority
+from mesh.shell.office.manager import open_manager
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import find_wristband
 

@@ -25,7 +25,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import AbstractAsyncContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -41,7 +41,6 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
@@ -243,8 +242,3 @@ def open_authority(directory: Path) -> Authority:
             f"the key and the root certificate in {directory} belong to different events; restore them from a backup"
         )
     return Authority(directory, root, key)
-
-
-def open_manager(venue: Path) -> AbstractAsyncContextManager[Device]:
-    """Open the manager device in a venue directory. The office reads and publishes everything through it."""
-    return open_device(venue / MANAGER_DIRECTORY)

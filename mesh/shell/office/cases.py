@@ -15,13 +15,8 @@ from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
 from mesh.entries.wristband_record import key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.shell.devices.device import Device
-from mesh.shell.office.authority import (
-    AUTHORITY_DIRECTORY,
-    MANAGER_DIRECTORY,
-    find_device,
-    open_authority,
-    open_manager,
-)
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.venue import NoDocument
 from mesh.shell.service.cases import open_cases
 from mesh.views.config.document import VenueConfig

@@ -25,7 +25,7 @@ from mesh.entries.stock import Delivery
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
 from mesh.shell.devices.device import require_edit_quota
-from mesh.shell.office.authority import open_manager
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.state import OfficeState
 from mesh.spreadsheets.prices import PriceRow
 from mesh.spreadsheets.staff import StaffRow

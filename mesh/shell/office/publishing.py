@@ -16,6 +16,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.limits import DIALS_MAX
+from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.discovery import PeerFound
@@ -34,9 +35,9 @@ _POLL_S: Final = 0.1
 
 
 class PublishingRound:
-    """Takes over a running `network`. Devices whose serial numbers are in `retired` are not expected to answer."""
+    """Takes over the manager's running `network`. The serial numbers in `retired` are not expected to answer."""
 
-    def __init__(self, network: Network, retired: Collection[int]) -> None:
+    def __init__(self, device: Device, network: Network, retired: Collection[int]) -> None:
         self.reached: dict[str, DeviceCertificate] = {}
         """Devices that confirmed holding the manager's entries, by node name."""
         self.was_in_sync = False
@@ -44,7 +45,7 @@ class PublishingRound:
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
         self._network = network
-        self._device = network.device
+        self._device = device
         self._retired = retired
         self._notices = self._device.subscribe()
         self._confirmed_versions: dict[str, object] = {}

@@ -22,8 +22,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.revocation import RevocationStatement
 from mesh.shell.devices.device import Device
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority, open_manager
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
 from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.lock import StoreInUse
 

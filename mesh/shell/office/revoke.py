@@ -37,10 +37,10 @@ from mesh.shell.office.authority import (
     Authority,
     find_device,
     open_authority,
-    open_manager,
 )
 from mesh.shell.office.device_history import read_history
 from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.shell.office.restore_detection import was_copied
 from mesh.shell.office.sign_off import record_retirements

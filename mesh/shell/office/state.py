@@ -9,8 +9,9 @@ from mesh.core.kinds import SELLING, Lane
 from mesh.core.quota import Usage
 from mesh.shell.devices.device import Device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority, open_manager
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.office.join_codes import read_code_records
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.venue import NoDocument
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.views.config.document import VenueConfig

@@ -29,8 +29,8 @@ from mesh.shell.office.authority import (
     Authority,
     create_authority,
     open_authority,
-    open_manager,
 )
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent

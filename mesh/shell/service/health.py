@@ -28,7 +28,7 @@ _AMOUNT_TOKENS_MIN: Final = 15
 async def watch_free_space(device: Device) -> NoReturn:
     """Keep the free space of the device's disk among its faults."""
     faults: list[Fault] = []
-    device.alerts.add_fault_source(lambda: faults)
+    device.faults.add_source(lambda: faults)
     free_bytes = partial(device.surroundings.free_bytes, device.identity.directory)
     while True:
         await device.precedence.yield_to_tap()
@@ -48,7 +48,7 @@ async def publish_health(device: Device) -> NoReturn:
         await device.precedence.yield_to_tap()
         with device.views.changing:
             reported = device.views.health.of(device.certificate.serial)
-        published, faults = Health(0, "", ()) if reported is None else reported.health, device.alerts.faults()
+        published, faults = Health(0, "", ()) if reported is None else reported.health, device.faults.current()
         needed = _AMOUNT_TOKENS_MIN if _without_amounts(faults) == _without_amounts(published.faults) else 1
         if faults != published.faults and tokens >= needed and not device.usage(Lane.TELEMETRY).is_exceeded:
             tokens -= 1

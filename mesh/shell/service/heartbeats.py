@@ -36,7 +36,7 @@ class HeartbeatWriter:
         self._down_since_s: float | None = None
         self._slow_writes = 0
         if not device.certificate.roles & SELLING:
-            device.alerts.add_fault_source(lambda: [Fault(FaultCode.DISK_SLOW)] if self._slow_writes >= 2 else [])
+            device.faults.add_source(lambda: [Fault(FaultCode.DISK_SLOW)] if self._slow_writes >= 2 else [])
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -91,7 +91,7 @@ class StatusReporter:
             "upstreams": await self._upstreams(),
             "own": own,
             "warnings": alerts_json(alerts),
-            "faults": [fault._asdict() for fault in device.alerts.faults()],
+            "faults": [fault._asdict() for fault in device.faults.current()],
             "has_had_contact": device.neighbours.has_had_contact,
             **({} if fiscal is None else {"fiscal": fiscal}),
             **night_fields(device.night),

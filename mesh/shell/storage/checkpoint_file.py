@@ -1,4 +1,4 @@
-"""``checkpoint.db``: the views' tables on disk (:mod:`mesh.views.tables`). It is a cache, and can always be deleted.
+"""``checkpoint.db``: the views' tables on disk (:mod:`mesh.core.tables`). It is a cache, and can always be deleted.
 
 Each row has a checksum, and triggers keep the sum of all checksums in the manifest. Opening reads the whole file, which
 detects a changed, stale or missing row before anything relies on it, and leaves the pages in the system's cache.
@@ -17,10 +17,10 @@ from typing import Any, Final
 from zlib import crc32
 
 import mesh
+from mesh.core.tables import Tables
 from mesh.errors import StorageError
 from mesh.shell.storage.store_file import Layout, StoreFile
 from mesh.version import VERSION
-from mesh.views.tables import Tables
 
 CHECKPOINT_FILE: Final = "checkpoint.db"
 
@@ -63,8 +63,17 @@ def _program() -> str:
 class CheckpointFile:
     """The `SavedTables` of one device, empty until :meth:`open` or the first save. Reading is thread-safe."""
 
-    def __init__(self, path: Path, *, vfs: str | None = None, read_only: bool = False, passive: bool = False) -> None:
-        self.path = path
+    def __init__(
+        self,
+        path: Path,
+        *,
+        program: str | None = None,
+        vfs: str | None = None,
+        read_only: bool = False,
+        passive: bool = False,
+    ) -> None:
+        """`program` identifies the application and the format of its tables."""
+        self.path, self._program = path, program or _program()
         self._vfs, self._read_only, self._passive = vfs, read_only, passive
         self._writer: StoreFile | None = None
         self._reader: StoreFile | None = None
@@ -92,7 +101,7 @@ class CheckpointFile:
             manifest = list(reader.read("SELECT program, checksum FROM manifest"))
             if manifest == [("", 0)]:  # The first save was interrupted.
                 return False
-            is_current = len(manifest) == 1 and manifest[0][0] == _program()
+            is_current = len(manifest) == 1 and manifest[0][0] == self._program
             is_intact = is_current and self._read_rows(reader) == manifest[0][1]
         except (StorageError, TypeError, ValueError, AttributeError) as error:  # Damage can change a column's type.
             raise CheckpointUnusable("it is damaged") from error
@@ -168,12 +177,12 @@ class CheckpointFile:
             with writer.transaction():
                 if not self._rows:  # A discarded file may have survived its deletion.
                     writer.db.execute("DELETE FROM item; UPDATE manifest SET checksum = 0")
-                elif list(writer.read("SELECT program FROM manifest")) != [(_program(),)]:
+                elif list(writer.read("SELECT program FROM manifest")) != [(self._program,)]:
                     raise StorageError("the file was deleted while in use")
                 while step := list(islice(changes, _ROWS_PER_STEP)):
                     self._write(writer, step)
                     yield True
-                writer.db.execute("UPDATE manifest SET program = ?", (_program(),))
+                writer.db.execute("UPDATE manifest SET program = ?", (self._program,))
             with self._reading:
                 self._open_reader()  # Now, so that reading survives a deletion of the file.
         except BaseException:

@@ -1,4 +1,4 @@
-"""Startup: rebuild a device's replication state and views from its checkpoint and its two stores.
+"""Startup: rebuild a device's replication state and application from its checkpoint and its two stores.
 
 Only the batches that the checkpoint does not cover are folded, which also validates their hash links. A broken chain
 is reported as `StoreDamaged`.
@@ -12,25 +12,22 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, KnownHead, parse_genesis, validate_batch
+from mesh.core.chain import Genesis, KnownHead, parse_genesis, validate_batch
 from mesh.core.kinds import Lane
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
+from mesh.ports import Application
 from mesh.replication.events import Effect
 from mesh.replication.node import Node
 from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
 from mesh.shell.storage.replay import LogReplay, ReplayableStore, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store_file import StoreDamaged
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.evidence import DoubleSpendProof, verify_proof
 
 
 class LoadableStore(ReplayableStore, Protocol):
     """The read interface that loading needs, implemented by `BatchStore` and by the simulator's store."""
 
     def unverified_entries(self) -> int: ...
-
-    def evidence(self) -> list[tuple[bytes, bytes]]: ...
 
     def statements(self) -> list[tuple[bytes, bytes]]: ...
 
@@ -45,12 +42,10 @@ class LoadTarget(Protocol):
     def root(self) -> VenueRoot: ...
 
     @property
-    def views(self) -> DeviceViews: ...
+    def application(self) -> Application: ...
 
     @property
     def own_logs(self) -> set[bytes]: ...
-
-    def fold(self, batch: EntryBatch, genesis: Genesis, /) -> list[bytes]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +56,6 @@ class LoadResult:
     """Effects that the caller must apply."""
     unverified: int
     """The number of entries that await signature verification."""
-    proofs: list[DoubleSpendProof]
-    """The proofs in own.db. The caller must import their missing taps, so that wristbands stay blocked if replica.db
-    was lost, and so that the taps are replicated again if their authors were lost too.
-    """
 
 
 def load_stores(
@@ -80,7 +71,7 @@ def load_stores(
 
     Args:
         on_progress: Called with the number of entries folded so far, and the number to fold.
-        between_logs: Called whenever the node and the views agree, so that a checkpoint can be taken.
+        between_logs: Called whenever the node and the application agree, so that a checkpoint can be taken.
     """
     with explain_own_damage(own.path):
         own_logs = own.logs()
@@ -103,14 +94,14 @@ def load_stores(
         with _explain_damage(replay, is_own=replay.store is own):
             geneses[log.log_id] = genesis = parse_genesis(log.genesis, device.root)
             if replay.covered.branches:
-                device.views.open_log(log.log_id, genesis)
+                device.application.open_log(log.log_id, genesis)
                 coverage.resume(log.log_id, replay.covered)
-    effects += replay_retained(device.node, device.views, coverage, geneses)
+    effects += replay_retained(device.node, device.application, coverage, geneses)
     for replay in own_replays + replays:
         log_id, genesis = replay.log.log_id, geneses[replay.log.log_id]
         with _explain_damage(replay, is_own=replay.store is own):
             for batch in replay.batches():
-                device.fold(batch, genesis)
+                device.application.fold(batch, genesis, device.node.untrusted_from.get(log_id))
                 coverage.add(batch, genesis)
                 if genesis.lane is Lane.CONTROL:
                     effects += device.node.restore_control(batch)
@@ -118,25 +109,19 @@ def load_stores(
         effects += device.node.restore(log_id, genesis, replay.pop_branches(), own=replay.store is own)
         effects += device.node.restore_usage(genesis, log_id, coverage.size_bytes(log_id))
         between_logs()
-    with explain_own_damage(own.path):
-        proofs = _verify_proofs(device, own)
-    # Partly loaded logs can show spurious conflicts, which must not suppress the report of a real one later.
-    device.views.cards.forget_reports()
     heads = {replay.log.log_id: replay.log.branches[0].head for replay in own_replays}
-    return LoadResult(
-        [KnownHead(log_id, head.seq, head.id) for log_id, head in heads.items()], effects, unverified, proofs
-    )
+    return LoadResult([KnownHead(log_id, head.seq, head.id) for log_id, head in heads.items()], effects, unverified)
 
 
 def replay_retained(
-    node: Node, views: DeviceViews, coverage: Coverage, geneses: Mapping[bytes, Genesis]
+    node: Node, application: Application, coverage: Coverage, geneses: Mapping[bytes, Genesis]
 ) -> list[Effect]:
-    """Apply the control entries that a checkpoint retained. Their logs must be open in `views`."""
+    """Apply the control entries that a checkpoint retained. Their logs must be open in `application`."""
     effects: list[Effect] = []
     for log_id, entry in coverage.retained():
         if log_id in geneses:
             batch = validate_batch(log_id, [entry])
-            views.fold_control(batch, geneses[log_id])
+            application.fold_control(batch, geneses[log_id])
             effects += node.restore_control(batch)
     return effects
 
@@ -164,12 +149,3 @@ def _load_revocations(device: LoadTarget, own: LoadableStore) -> list[Effect]:
                 f"{own.path}: a stored revocation is invalid ({error}); the file was not modified"
             ) from error
     return effects
-
-
-def _verify_proofs(device: LoadTarget, own: LoadableStore) -> list[DoubleSpendProof]:
-    try:
-        return [verify_proof(body, device.root) for _, body in own.evidence()]
-    except PeerError as error:
-        raise StoreDamaged(
-            f"{own.path}: a stored double-spend proof is invalid ({error}); the file was not modified"
-        ) from error

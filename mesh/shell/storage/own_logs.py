@@ -14,8 +14,7 @@ from dataclasses import dataclass
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag
-from mesh.device.history import RecoveredLogs
-from mesh.device.own_logs import EntryDraft, OpenLogs
+from mesh.device.own_logs import EntryDraft, OpenLogs, RecoveredLogs
 from mesh.device.writing import write_batches
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.store import BatchStore
@@ -42,16 +41,15 @@ class OwnLogs:
         store: BatchStore,
         earlier: Iterable[KnownHead],
         runtime: Runtime = SYSTEM_RUNTIME,
-        on_money_committed: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
-        """`on_money_committed` runs in the writing thread."""
         self.open = OpenLogs(identity.certificate.der, identity.signer, earlier)
         self.store = store
         self.unpublished: deque[AppendResult] = deque()
         """Durable appends that views and peers have not seen yet, in order."""
         self.recovered = RecoveredLogs()
         """The logs that further money entries must follow. Set it without the lock."""
-        self._on_money_committed = on_money_committed
+        self.on_money_committed: Callable[[EntryBatch], None] = lambda batch: None
+        """Runs in the writing thread."""
         self._runtime = runtime
         self._lock = threading.Lock()
 
@@ -77,7 +75,7 @@ class OwnLogs:
         appended = [AppendResult(batch.log_id, batch.last_seq, batch.tip_id, batch) for batch in batches.values()]
         self.unpublished += appended
         if Lane.MONEY in batches:
-            self._on_money_committed(batches[Lane.MONEY])
+            self.on_money_committed(batches[Lane.MONEY])
         return appended
 
 
@@ -88,7 +86,7 @@ class LogWriter:
     _logs: OwnLogs
 
     def append(
-        self, lane: Lane, kind: Kind, body: bytes, *, also: Callable[[BatchStore], None] | None = None
+        self, lane: Lane, kind: int, body: bytes, *, also: Callable[[BatchStore], None] | None = None
     ) -> AppendResult:
         """Append one entry; `also` writes to the same file in the same transaction."""
         (appended,) = self._logs.append([EntryDraft(lane, kind, body)], also)

@@ -18,9 +18,9 @@ from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.entries.fields import KIND
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.replication.frontier import Branch
+from mesh.replication.trust import TrustView
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, read_certificate
 from mesh.shell.storage.store import BatchStore, Durability, StoredBatch, StoredLog, forked_branches
-from mesh.views.membership.trust import TrustView
 
 STORE_FILES: Final = ("own.db", "replica.db")
 _TRUST_KINDS: Final = frozenset({Kind.FORK_PROOF, Kind.REVOCATION})

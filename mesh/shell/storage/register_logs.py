@@ -13,9 +13,9 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Lane, Role
 from mesh.errors import StorageError
+from mesh.replication.trust import TrustView
 from mesh.shell.storage.read_only import InspectedLog, StoreInspector, TrustEvidence, inspect_directory
 from mesh.views.device_views import DeviceViews
-from mesh.views.membership.trust import TrustView
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.reports.journals import JournalSource, RegisterJournals, SourceLog, build_journals
 

@@ -15,6 +15,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
+from mesh.core.tables import Tables
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.replication.events import Effect, LogUntrusted, Revoked
@@ -26,7 +27,6 @@ from mesh.shell.storage.loading import replay_retained
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.views.device_views import DeviceViews
-from mesh.views.tables import Tables
 
 
 class StoredState:
@@ -45,7 +45,7 @@ class StoredState:
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         """The time of each log's newest entry."""
-        coverage = Coverage(tables)
+        coverage = Coverage(self.views)
         logs = {name: store.logs() for name, store in stores.items()}
         if OWN_FILE in logs and REPLICA_FILE in logs:
             logs[OWN_FILE], logs[REPLICA_FILE] = drop_shorter_copies(logs[OWN_FILE], logs[REPLICA_FILE])

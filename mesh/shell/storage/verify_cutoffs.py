@@ -14,7 +14,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.core.revocation import parse_revocation
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 
 
 @dataclass(slots=True)

@@ -1,8 +1,7 @@
 """Warnings that the components of a running program report through `tapmesh status` and `tapmesh doctor`.
 
 A component registers a function that returns its current warnings. The function is called for each status request,
-so a warning disappears with its cause and never has to be cleared. *Faults* work the same way, but are
-plain data, which the device publishes for the night report (docs/spec/health.md).
+so a warning disappears with its cause and never has to be cleared.
 """
 
 from __future__ import annotations
@@ -12,8 +11,6 @@ from dataclasses import asdict, dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
-from mesh.entries.health import Fault
-from mesh.limits import HEALTH_FAULTS_MAX
 from mesh.shell.system.output import Json
 
 ALERTS_PER_SOURCE_MAX: Final = 32
@@ -39,7 +36,6 @@ class Alerts:
 
     def __init__(self) -> None:
         self._sources: list[AlertSource] = []
-        self._fault_sources: list[Callable[[], Iterable[Fault]]] = []
 
     def add_source(self, source: AlertSource) -> None:
         """Register a source. It is called in the event loop, so it must not block."""
@@ -48,14 +44,6 @@ class Alerts:
     def current(self) -> list[Alert]:
         """Return the warnings that apply now, at most `ALERTS_PER_SOURCE_MAX` from each source."""
         return [alert for source in self._sources for alert in islice(source(), ALERTS_PER_SOURCE_MAX)]
-
-    def add_fault_source(self, source: Callable[[], Iterable[Fault]]) -> None:
-        """Register a source of faults. It is called twice a second in the event loop."""
-        self._fault_sources.append(source)
-
-    def faults(self) -> tuple[Fault, ...]:
-        """Return the current faults in a canonical order."""
-        return tuple(sorted(fault for source in self._fault_sources for fault in source())[:HEALTH_FAULTS_MAX])
 
 
 def alerts_json(alerts: Iterable[Alert]) -> list[Json]:

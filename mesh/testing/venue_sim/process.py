@@ -27,6 +27,7 @@ from mesh.replication import events, overlay_events
 from mesh.replication.messages import Bye, encode_message
 from mesh.replication.node import Node
 from mesh.shell.storage.loading import load_stores
+from mesh.shell.storage.stored_proofs import load_proofs
 from mesh.testing.venue_sim.prover import SimProver
 from mesh.testing.venue_sim.verifier import SimVerifier
 from mesh.testing.virtual.authority import EnrolledDevice, InMemorySigner
@@ -98,7 +99,7 @@ class SimProcess:
         self.storage = storage
         self.rng = rng
         self.own_logs: set[bytes] = set()
-        self.views = DeviceViews(self.root, world.sharing, own_logs=self.own_logs)
+        self.application = self.views = DeviceViews(self.root, world.sharing, own_logs=self.own_logs)
         self.node = Node(enrolled.certificate, self.root, zone)
         self.alive = True
         self.links: dict[int, _Link] = {}
@@ -134,14 +135,15 @@ class SimProcess:
 
     def start(self) -> None:
         """Load the stored state, as `open_device` does."""
-        loaded = load_stores(self, self.storage.own, self.storage.replica, Coverage(self.views.tables))
+        loaded = load_stores(self, self.storage.own, self.storage.replica, Coverage(self.views))
+        proofs = load_proofs(self.views, self.storage.own)
         self.logs.earlier.extend(loaded.own_heads)
         if self.certificate.roles & SELLING:
             self.logs.enter_night(reader_night(self.views, self.certificate).number)
         self.verifier.enqueue(self.storage.replica.unverified())
         for effect in loaded.effects:
             self._execute(effect)
-        for proof in loaded.proofs:
+        for proof in proofs:
             self.prover.restore(proof)
         self.views.proofs.on_proof = self.prover.receive
         self.prover.prove_conflicts(self.cards.look_again())

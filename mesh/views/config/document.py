@@ -4,7 +4,7 @@ Each VENUE_CHANGE entry carries one Automerge change. The change is applied if
 
 * its author is a manager;
 * it is well-formed (:mod:`mesh.entries.automerge_change`), and its actor id is the entry's log id;
-* at least one entry that carries it is not cut off by a revocation (:mod:`mesh.views.membership.trust`); and
+* at least one entry that carries it is not cut off by a revocation (:mod:`mesh.replication.trust`); and
 * it belongs to the causal closure of such changes (:mod:`mesh.views.config.causal_closure`).
 
 Devices that store the same entries therefore have the same configuration. It never contains balances.
@@ -24,6 +24,7 @@ from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, Off
 from mesh.entries.automerge_change import BadChange, Change, parse_change
 from mesh.entries.rules import RULES_INITIAL
 from mesh.errors import PeerError
+from mesh.replication.trust import TrustView
 from mesh.views.config.automerge_document import (
     BadConfig,
     ConfigFields,
@@ -33,7 +34,6 @@ from mesh.views.config.automerge_document import (
     read_fields,
 )
 from mesh.views.config.causal_closure import CausalClosure, ExclusionReason, causal_closure
-from mesh.views.membership.trust import TrustView
 
 
 @dataclass(frozen=True, slots=True)

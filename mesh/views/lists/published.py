@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 
 
 class PublishedList(Protocol):

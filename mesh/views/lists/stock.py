@@ -22,7 +22,7 @@ from mesh.core.kinds import Role
 from mesh.entries.sale import SaleBody
 from mesh.entries.stock import Delivery, StockKey, decode_delivery
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 
 
 class StockView:

@@ -18,7 +18,7 @@ from mesh.core.bundle_key import KeyName, decode_sealed_keys, may_hold_bundle_ke
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 
 
 @dataclass(frozen=True, slots=True)

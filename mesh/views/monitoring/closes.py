@@ -12,13 +12,13 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import LogFlag, has_flag
+from mesh.core.tables import Table, Tables
 from mesh.entries.definition import EntryDefinition, InvalidEntry
 from mesh.entries.end import END, EndBody
 from mesh.entries.fields import KIND, SEQ
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF, CloseBody, NightEndBody, WriteOffBody
 from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF, NightEvent, NightMark, SignOff, SignOffType
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Table, Tables
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 
 _Body = TypeVar("_Body")

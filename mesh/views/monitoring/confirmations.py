@@ -11,11 +11,11 @@ from typing import Final
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
 from mesh.core.revocation import encode_serial
+from mesh.core.tables import Table, Tables
 from mesh.entries.confirmation import UPDATE_ID_BYTES, decode_confirmation, pack_ids, unpack_ids
 from mesh.entries.fields import BODY, KIND
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Table, Tables
+from mesh.replication.trust import TrustView
 
 DEVICES_PER_AUTHOR_MAX: Final = 256
 """Of the devices that one author reports on, those with the smallest key ids are kept."""

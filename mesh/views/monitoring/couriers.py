@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesh.core.tables import Table, Tables
 from mesh.entries.courier_pickup import decode_pickup
 from mesh.errors import PeerError
 from mesh.limits import CARRYING_PHONES_MAX
-from mesh.views.tables import Table, Tables
 
 PICKUPS_PER_LOG_MAX: Final = 32
 """The newest pickups kept for each phone and log. They span over two hours of a phone that stays at a bar."""

@@ -7,9 +7,9 @@ from typing import NamedTuple
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
 from mesh.core.revocation import encode_serial
+from mesh.core.tables import Table, Tables
 from mesh.entries.health import Health, decode_health
 from mesh.errors import PeerError
-from mesh.views.tables import Table, Tables
 
 
 class ReportedHealth(NamedTuple):

@@ -10,12 +10,12 @@ from typing import NamedTuple
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.core.tables import Table, Tables
 from mesh.entries.clocks import ClockOffset, decode_clocks
 from mesh.entries.heartbeat import ContactType, Heartbeat, decode_heartbeat
 from mesh.errors import PeerError
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Table, Tables
+from mesh.replication.trust import TrustView
 
 
 class ReportedContact(NamedTuple):

@@ -14,12 +14,12 @@ from typing import TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind
+from mesh.core.tables import Table, Tables
 from mesh.entries.fields import BODY, KIND
 from mesh.entries.latency import LatencyStats
 from mesh.entries.latency_body import LatencyBody, decode_latency, decode_total_bins
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Table, Tables
+from mesh.replication.trust import TrustView
 
 IsTrusted: TypeAlias = Callable[[bytes, int, bytes], bool]
 """A predicate on an entry's log id, seq and id."""

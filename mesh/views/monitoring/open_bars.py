@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING
+from mesh.core.tables import Table, Tables
 from mesh.entries.fields import TIME_MS
-from mesh.views.tables import Table, Tables
 
 
 @dataclass(frozen=True, slots=True)

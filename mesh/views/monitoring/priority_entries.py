@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
-from mesh.views.tables import Table, Tables
+from mesh.core.tables import Table, Tables
 
 KEY_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY})
 """Kinds that a revoked device may safely read: any keys in them are encrypted for individual devices."""

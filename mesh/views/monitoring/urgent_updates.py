@@ -16,6 +16,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Role
+from mesh.core.tables import Table, Tables
 from mesh.entries.confirmation import UPDATE_ID_BYTES
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.tap_body import decode_abort
@@ -23,7 +24,6 @@ from mesh.entries.tap_validation import TapValidation, VoidOrReissue
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
 from mesh.views.monitoring.priority_entries import DECISION_KINDS
-from mesh.views.tables import Table, Tables
 from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.view import WristbandsView

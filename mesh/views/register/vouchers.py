@@ -12,13 +12,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
+from mesh.core.tables import Tables
 from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.register.voucher_number import is_voucher_number
-from mesh.views.tables import Tables
 
 VOUCHER_TENDER_PREFIX: Final = bytes([0x83, PaymentMethod.VOUCHER])
 """The first CBOR bytes of a voucher tender. Searching for them avoids decoding most other sales."""

@@ -20,9 +20,9 @@ from mesh.entries.table import validation_error
 from mesh.entries.till import ClosingTotals
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.replication.trust import TrustView
 from mesh.views.device_views import DeviceViews
 from mesh.views.lists.staff import cashier_names
-from mesh.views.membership.trust import TrustView
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.register.day import BusinessDay

@@ -21,6 +21,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import Kind, Operation
+from mesh.core.tables import Table, Tables
 from mesh.entries.fields import KIND, SEQ
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import SALE
@@ -32,7 +33,6 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.sales.journal import tap_postings, till_postings
 from mesh.views.sales.postings import Posting, SalesAccount, rounding_postings
 from mesh.views.sales.sale_reader import read_sale
-from mesh.views.tables import Table, Tables
 
 RUN_ENTRIES: Final = 64
 """A run is closed at this length. Longer runs take less space, but more time to split."""

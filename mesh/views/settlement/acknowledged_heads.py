@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.entry import LOG_ID_BYTES
-from mesh.views.tables import Table, Tables
+from mesh.core.tables import Table, Tables
 
 _DIGEST_BYTES: Final = 16
 

@@ -35,10 +35,10 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.settlement_signature import verify_service_statement
 from mesh.core.signing import Domain
 from mesh.core.succession import verify_succession
+from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.settlement.acknowledged_heads import AcknowledgedHeads
-from mesh.views.tables import Table, Tables
 
 _SERVICE_KEY_BYTES: Final = 16
 _LIVE: Final = b""

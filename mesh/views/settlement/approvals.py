@@ -14,11 +14,11 @@ from contextlib import suppress
 from mesh.core.approval import Approval, decode_release, parse_approval
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.online_check import CARD_BYTES, decode_check_request, decode_check_response
+from mesh.core.tables import Table, Tables
 from mesh.entries.approval_release import may_release
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
 from mesh.views.settlement.online_checks import OnlineChecksView
-from mesh.views.tables import Table, Tables
 from mesh.views.wristbands.view import WristbandsView
 
 

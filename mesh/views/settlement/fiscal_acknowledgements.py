@@ -16,9 +16,9 @@ from typing import TypeAlias
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark, VerifiedMark, decode_mark, verify_mark
+from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.limits import FISCAL_CLAIMS_MAX
-from mesh.views.tables import Tables
 
 _Precedence: TypeAlias = tuple[tuple[int, int], bytes]
 

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from mesh.core.certificate import VenueRoot, parse_device_certificate
 from mesh.core.online_check import CheckResponse, VerifiedCheckResponse, decode_check_response, verify_check_response
+from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Table, Tables
+from mesh.replication.trust import TrustView
 
 
 class OnlineChecksView:

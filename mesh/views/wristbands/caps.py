@@ -20,11 +20,11 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Caps
+from mesh.core.tables import Table, Tables
 from mesh.entries.tap_body import TapValues
 from mesh.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
 from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import PERIOD_AT
-from mesh.views.tables import Table, Tables
 
 TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
 """Voids are exempt, because they only return what the same device charged."""

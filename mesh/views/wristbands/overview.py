@@ -13,9 +13,9 @@ from itertools import compress
 from typing import Any, Final, NamedTuple
 
 from mesh.core.kinds import Operation
+from mesh.core.tables import Tables
 from mesh.entries.transaction import CREDITS
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Tables
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.packed_transactions import PACKED
 from mesh.views.wristbands.state import WristbandState
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from mesh.core.certificate import VenueRoot
+from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.views.tables import Table, Tables
 from mesh.views.wristbands.evidence import DoubleSpendProof, verify_proof
 
 

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
+from mesh.core.tables import Table
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
-from mesh.views.tables import Table
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.views.wristbands.decisions import unblocking_decisions
 

@@ -6,8 +6,8 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, TypeVar
 
+from mesh.core.tables import Table, Tables
 from mesh.entries.tap_validation import TapRejection
-from mesh.views.tables import Table, Tables
 from mesh.views.wristbands.account import ReimbursementClaim
 
 POSITION: Final = struct.Struct(">II")

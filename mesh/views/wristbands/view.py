@@ -20,6 +20,7 @@ from typing import Final, TypeAlias
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
+from mesh.core.tables import Tables
 from mesh.entries.aborted_credit import decode_aborted_credit
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
@@ -37,8 +38,7 @@ from mesh.entries.tap_validation import (
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.errors import PeerError
-from mesh.views.membership.trust import TrustView
-from mesh.views.tables import Tables
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount
 from mesh.views.wristbands.accounting import apply_rules
 from mesh.views.wristbands.claims import decision_claim, decode_manager_claim

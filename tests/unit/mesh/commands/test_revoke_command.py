@@ -10,7 +10,8 @@ from mesh.cli import main
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.night import CloseBody, NightEndBody, WriteOffBody
-from mesh.shell.office.authority import open_authority, open_manager
+from mesh.shell.office.authority import open_authority
+from mesh.shell.office.manager import open_manager
 from mesh.shell.office.revoke import CutoffPosition, CutoffPreset, preview_revocation, revoke
 from mesh.views.night.nights import find_nights
 from mesh.views.wristbands.number import wristband_number

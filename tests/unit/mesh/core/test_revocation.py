@@ -21,7 +21,7 @@ from mesh.core.revocation import (
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from mesh.replication.messages import Announce, BatchMessage, Bye
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import Puppet, World, runs_of

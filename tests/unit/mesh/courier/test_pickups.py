@@ -1,11 +1,11 @@
 """Records of which phone carries unsettled money: complete, few, and kept across a restart."""
 
+from mesh.core.tables import Tables
 from mesh.courier.parcels import ChunkName
 from mesh.courier.pickups import PickupQueue
 from mesh.entries.courier_pickup import Pickup, encode_pickup
 from mesh.limits import CARRIED_LOGS_MAX, CARRYING_PHONES_MAX
 from mesh.views.monitoring.couriers import PhoneInTransit, PickupsView
-from mesh.views.tables import Tables
 from tests.saved_tables import save
 
 PHONE = bytes(8)

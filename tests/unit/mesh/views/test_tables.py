@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.views.tables import Tables
+from mesh.core.tables import Tables
 from tests.saved_tables import SavedInMemory, save
 
 KEYS = [b"a", b"b", b"c"]

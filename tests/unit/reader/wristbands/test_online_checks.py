@@ -18,7 +18,7 @@ from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, si
 from mesh.core.revocation import parse_revocation
 from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECKS_PER_LOG_MAX
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
 from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband

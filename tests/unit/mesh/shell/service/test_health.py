@@ -23,7 +23,7 @@ DOWN = Fault(FaultCode.BACKEND_DOWN, 0, "shop.example")
 async def running(directory, faults=(), free_bytes=lambda directory: 1024 * MIB):
     machine = replace(runtime(10**6), free_bytes=free_bytes)
     async with open_device(directory, zone="north", surroundings=machine) as device, trio.open_nursery() as tasks:
-        device.alerts.add_fault_source(lambda: faults)
+        device.faults.add_source(lambda: faults)
         tasks.start_soon(watch_free_space, device)
         tasks.start_soon(publish_health, device)
         yield device

@@ -17,10 +17,10 @@ from mesh.core.offline_limits import ConfiguredLimits
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.automerge_change import BadChange, ChangeTooBig, parse_change
 from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.replication.trust import TrustView
 from mesh.views.config.automerge_document import BadEdit, ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.config.causal_closure import ExclusionReason
 from mesh.views.config.document import RefusedChange, StrandedChange, VenueConfig, VenueConfigView
-from mesh.views.membership.trust import TrustView
 from tests.unit.mesh.entries.test_automerge_change import content as change_content
 from tests.unit.mesh.entries.test_automerge_change import framed, signed, unsigned
 

@@ -13,8 +13,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
 from mesh.core.revocation import RevocationStatement
+from mesh.replication.trust import TrustView
 from mesh.views.membership.bundle_keys import BundleKeysView
-from mesh.views.membership.trust import TrustView
 from tests.factory import EnrolledDevice, Venue
 
 MANAGER: Final = frozenset({Role.MANAGER})

@@ -8,7 +8,7 @@ import pytest
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
-from mesh.views.membership.trust import LogTrust, TrustView
+from mesh.replication.trust import LogTrust, TrustView
 
 LOG, OTHER_LOG = b"L" * 16, b"M" * 16
 SERIAL, OTHER_SERIAL = 7, 8

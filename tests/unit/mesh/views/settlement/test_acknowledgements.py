@@ -3,9 +3,9 @@
 import pytest
 
 from mesh.core.acknowledgement import decode_acknowledgement, encode_origin, peek_head
+from mesh.core.tables import Tables
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from mesh.views.tables import Tables
 from tests.property.test_epochs import GATEWAY, OTHER, OWN, SERVICES, VENUE, batch, epoch, receipt, succession
 from tests.saved_tables import save
 

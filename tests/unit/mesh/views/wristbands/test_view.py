@@ -12,7 +12,7 @@ from mesh.entries.tap_body import AbortBody, TapBody
 from mesh.entries.tap_validation import TapRejection
 from mesh.entries.transaction import Transaction
 from mesh.entries.wristband_record import key_id, record_hash
-from mesh.views.membership.trust import TrustView
+from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.view import WristbandsView

@@ -20,11 +20,17 @@ from dataclasses import dataclass
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
 from mesh.core.revocation import Revocations, RevocationStatement
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.views.membership.entry_ids import EntryIds, Span, ancestor_spans, last_common_seq, lies_on, open_pages
-from mesh.views.tables import Tables
+from mesh.core.tables import Tables
+from mesh.replication.entry_ids import (
+    ID_PREFIX_BYTES,
+    EntryIds,
+    Span,
+    ancestor_spans,
+    last_common_seq,
+    lies_on,
+    open_pages,
+)
 
-_ID_BYTES = HASH_PREFIX_BYTES
 _CONTRADICTIONS_MAX = 7
 """The number of contradictory statements that :meth:`TrustView.revision` can distinguish."""
 
@@ -121,7 +127,7 @@ class TrustView:
         log = self._logs[log_id]
         if log.serial not in self.revocations:
             return log.contested_from is None or seq < log.contested_from
-        identifier = entry_id[:_ID_BYTES]
+        identifier = entry_id[:ID_PREFIX_BYTES]
         return all(lies_on(chain, seq, identifier) for chain in self._chains(log_id, log))
 
     def revision(self, log_id: bytes, seq: int, entry_id: bytes) -> int:

@@ -10,11 +10,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from mesh.core.entry import Position
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.views.tables import Table, Tables
+from mesh.core.tables import Table, Tables
 
-_ID_BYTES: Final = HASH_PREFIX_BYTES
-_PAGE_BYTES: Final = 128 * _ID_BYTES
+ID_PREFIX_BYTES: Final = 16
+_PAGE_BYTES: Final = 128 * ID_PREFIX_BYTES
 """A page is closed at this size. Each checkpoint rewrites the open page of every log that grew."""
 
 
@@ -29,17 +28,17 @@ class IdSegment:
     @property
     def end_seq(self) -> int:
         """The seq after the last."""
-        return self.first_seq + len(self.ids) // _ID_BYTES
+        return self.first_seq + len(self.ids) // ID_PREFIX_BYTES
 
     def id_at(self, seq: int) -> bytes:
-        offset = (seq - self.first_seq) * _ID_BYTES
-        return bytes(self.ids[offset : offset + _ID_BYTES])
+        offset = (seq - self.first_seq) * ID_PREFIX_BYTES
+        return bytes(self.ids[offset : offset + ID_PREFIX_BYTES])
 
     def contains(self, seq: int, identifier: bytes) -> bool:
         return self.first_seq <= seq < self.end_seq and self.id_at(seq) == identifier
 
     def follows(self, other: IdSegment) -> bool:
-        return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-_ID_BYTES:])
+        return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-ID_PREFIX_BYTES:])
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +73,7 @@ class EntryIds:
 
     def add(self, first_seq: int, prev: bytes, ids: Sequence[bytes]) -> bool:
         """Record consecutive entries. Return False if all were known; exact only once :meth:`segments` was called."""
-        prev, prefixes = prev[:_ID_BYTES], b"".join([identifier[:_ID_BYTES] for identifier in ids])
+        prev, prefixes = prev[:ID_PREFIX_BYTES], b"".join([identifier[:ID_PREFIX_BYTES] for identifier in ids])
         segments = self._segments
         if segments is not None and not _add_segment(segments, IdSegment(first_seq, prev, bytearray(prefixes))):
             return False
@@ -102,13 +101,13 @@ def _add_segment(segments: list[IdSegment], new: IdSegment) -> bool:
     """Insert the unknown part of `new`, merging it with adjacent segments. Return False if all of it was known."""
     while (stored := _find_segment(segments, new.first_seq, new.id_at(new.first_seq))) is not None:
         count = 0
-        while count * _ID_BYTES < len(new.ids) and stored.contains(
+        while count * ID_PREFIX_BYTES < len(new.ids) and stored.contains(
             new.first_seq + count, new.id_at(new.first_seq + count)
         ):
             count += 1
-        if count * _ID_BYTES == len(new.ids):
+        if count * ID_PREFIX_BYTES == len(new.ids):
             return False
-        new = IdSegment(new.first_seq + count, new.id_at(new.first_seq + count - 1), new.ids[count * _ID_BYTES :])
+        new = IdSegment(new.first_seq + count, new.id_at(new.first_seq + count - 1), new.ids[count * ID_PREFIX_BYTES :])
     for segment in segments:
         if new.follows(segment):
             segment.ids += new.ids
@@ -131,7 +130,7 @@ def _find_segment(segments: Iterable[IdSegment], seq: int, identifier: bytes) ->
 def ancestor_spans(segments: Sequence[IdSegment], cutoff: Position) -> list[Span]:
     """Follow hash links back from a cutoff as far as they are stored, newest span first."""
     spans: list[Span] = []
-    seq, identifier = cutoff.seq, cutoff.id[:_ID_BYTES]
+    seq, identifier = cutoff.seq, cutoff.id[:ID_PREFIX_BYTES]
     while seq >= 0 and (segment := _find_segment(segments, seq, identifier)) is not None:
         spans.append(Span(segment, segment.first_seq, seq))
         seq, identifier = segment.first_seq - 1, segment.prev

@@ -1,0 +1,406 @@
+"""The host of a replication node: its identity, two stores, checkpoints, verifier and links.
+
+A :class:`Host` passes events to the sans-I/O node, executes the resulting effects, and gives the entries to a
+`mesh.ports.Application`. It knows nothing about their meaning. Payments (:mod:`.device`) are one application, and
+:mod:`mesh.node` is another. Networking is optional; :mod:`mesh.shell.net.network` attaches it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager
+from functools import partial
+from typing import TypeVar
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.kinds import Kind, Lane
+from mesh.core.quota import Usage
+from mesh.core.revocation import RevocationStatement
+from mesh.device.coverage import Coverage
+from mesh.device.writing import deferred_write, heights
+from mesh.ports import Application, Links, Store
+from mesh.replication import events
+from mesh.replication.frontier import Segment, entry_count
+from mesh.replication.node import Node
+from mesh.shell.devices import host_notices as notices
+from mesh.shell.devices.checkpoints import Checkpointer
+from mesh.shell.devices.quota_alerts import quota_alerts
+from mesh.shell.devices.tap_priority import TapPriority
+from mesh.shell.devices.verifier import Verifier
+from mesh.shell.identity.keys import Identity
+from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
+from mesh.shell.storage.device_files import DeviceFiles, open_device_files
+from mesh.shell.storage.loading import load_stores
+from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
+from mesh.shell.storage.replica import Replica
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
+from mesh.shell.system.alerts import Alerts
+from mesh.shell.system.load_progress import LoadProgress
+from mesh.shell.system.runtime import Runtime
+
+_Result = TypeVar("_Result")
+_Host = TypeVar("_Host", bound="Host")
+
+
+class Host:
+    """A running node; create it with :func:`open_host`.
+
+    Call its methods in the trio thread, except for :meth:`pen`. A `StorageError` from a write is fatal: the store
+    refuses further writes, and the process must exit.
+    """
+
+    def __init__(
+        self,
+        identity: Identity,
+        application: Application,
+        *,
+        own: BatchStore,
+        own_reader: BatchStore,
+        replica: Replica,
+        checkpoint: CheckpointFile,
+        zone: str,
+        runtime: Runtime,
+    ) -> None:
+        self.identity, self.application, self.surroundings = identity, application, runtime
+        self.own_logs: set[bytes] = set()
+        """The ids of the logs in own.db."""
+        self.node = Node(identity.certificate, identity.root, zone)
+        self.precedence = TapPriority()
+        """Pauses background work while a user is waiting."""
+        self.replica = replica
+        self.replica.take_changed_heights = self._take_changed_heights
+        self.replica.on_durable = self._on_replica_durable
+        self.replica.yield_to_tap = self.precedence.yield_to_tap
+        self._changed_logs: set[bytes] = set()
+        """Logs with writes queued in the replica since it last asked for their heights."""
+        self.verifier = Verifier(
+            replica, self._log_key, lambda log_id, seq: self.post(events.SignatureFailed(log_id, seq)), runtime
+        )
+        self.verifier.yield_to_tap = self.precedence.yield_to_tap
+        self._coverage = Coverage(application)
+        self.checkpoints = Checkpointer(
+            checkpoint, application, self._coverage, self.node.frontier, self.precedence, runtime
+        )
+        self.links: Links | None = None
+        self.on_notice: Callable[[notices.HostNotice], None] = lambda notice: None
+        self.alerts = Alerts()
+        """Sources of warnings for the operator."""
+        self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
+        self.alerts.add_source(self.checkpoints.alerts)
+        self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
+        """Link number -> peer and time of connection."""
+        self._reported_in_sync: set[int] = set()  # Links that were in sync, with only telemetry added since.
+        self._logs = OwnLogs(identity, own, [], runtime)
+        self._own_reader = own_reader
+        self._own_limiter, self._own_writers = trio.CapacityLimiter(1), trio.CapacityLimiter(1)
+        self._fork_writes: list[Callable[[Store], None]] = []
+        self._fork_writes_lock = trio.Lock()
+        self._nursery: trio.Nursery | None = None
+        self._timer_changed, self._next_tick_at = trio.Event(), -math.inf
+
+    # -- Public interface ------------------------------------------------------------------------------------------
+
+    @property
+    def certificate(self) -> DeviceCertificate:
+        return self.identity.certificate
+
+    @property
+    def root(self) -> VenueRoot:
+        return self.identity.root
+
+    def usage(self, lane: Lane) -> Usage:
+        """Return this device's live quota usage in a lane."""
+        return self.node.quotas.usage(self.certificate, lane)
+
+    async def append(
+        self, lane: Lane, kind: int, body: bytes, *, also: Callable[[BatchStore], None] | None = None
+    ) -> AppendResult:
+        """Sign an entry and append it to this device's log in `lane`. On return it is durable and visible to peers.
+
+        `also` runs in the same own.db transaction, for data that must commit atomically with the entry.
+        """
+        return await self.with_pen(lambda writer: writer.append(lane, kind, body, also=also))
+
+    async def open_lane(self, lane: Lane) -> bytes:
+        """Return the id of this process's log in `lane`, creating the log if necessary."""
+        return await self.with_pen(lambda writer: writer.open(lane))
+
+    async def write_own(self, work: Callable[[BatchStore], None]) -> None:
+        """Run `work` in one durable own.db transaction without appending an entry."""
+        await self.with_pen(lambda writer: writer.write(work))
+
+    def pen(self) -> AbstractContextManager[LogWriter]:
+        """Lock own.db for a worker thread. Entries that it appends become visible after :meth:`tell_of_own`."""
+        return self._logs.writer()
+
+    def tell_of_own(self) -> None:
+        """Publish entries appended through :meth:`pen` to the application and to peers."""
+        while self._logs.unpublished:
+            appended = self._logs.unpublished.popleft()
+            self.own_logs.add(appended.log_id)
+            self.post(events.OwnAppended(appended.run))
+
+    async def with_pen(self, work: Callable[[LogWriter], _Result]) -> _Result:
+        """Run `work` in a thread with the writer of own.db, publish what it appended, and return its result."""
+
+        def write() -> _Result:
+            with self.pen() as writer:
+                return work(writer)
+
+        try:
+            return await self.surroundings.in_thread(write, limiter=self._own_writers)
+        finally:
+            self.tell_of_own()
+
+    async def read_own(self, work: Callable[[BatchStore], list[tuple[bytes, bytes]]]) -> list[tuple[bytes, bytes]]:
+        """Run a key-value query, such as `BatchStore.intents`, on own.db in a thread."""
+        return await self._read_own(work)
+
+    async def read_store(self, log_id: bytes, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
+        """Run `work` in a thread on a read-only connection to the store that has the log, and return its result.
+
+        Queued writes are committed first: immediately with `hurry`, otherwise at the next regular group commit.
+        """
+        if log_id in self.own_logs:
+            await self._flush_fork_writes()
+            with explain_own_damage(self.identity.directory / OWN_FILE):
+                return await self._read_own(work)
+        with explain_replica_damage(self.identity.directory / REPLICA_FILE):
+            return await self.replica.read(work, hurry=hurry)
+
+    async def _read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
+        return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
+
+    async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
+        """Return the encoded entries of consecutive segments of a log."""
+
+        def work(store: BatchStore) -> list[bytes]:
+            return [entry for segment in segments for entry in store.read_entries(log_id, segment)]
+
+        return await self.read_store(log_id, work)
+
+    async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
+        """Return the encoded entries at `seq`; there are several if the log forked."""
+        return await self.read_store(log_id, lambda store: store.read_at(log_id, seq))
+
+    def post(self, event: events.Event) -> None:
+        """Pass an event to the node and apply its effects, without blocking on disk or network."""
+        for effect in self.node.handle(event, trio.current_time()):
+            self._apply_effect(effect)
+        if self.node.deadline() < self._next_tick_at:
+            self._timer_changed.set()
+
+    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
+        """Record that a link closed, or broke if `has_failed`. Return True if both ends had accepted it."""
+        self.post(events.LinkDown(link))
+        if link not in self._connected_peers:
+            return False
+        self._reported_in_sync.discard(link)
+        peer, _ = self._connected_peers.pop(link)
+        self.on_notice(notices.PeerDisconnected(peer, reason))
+        return True
+
+    @property
+    def entries_held(self) -> int:
+        """The number of stored entries, including forks and detached segments."""
+        return entry_count(self.node.frontier.logs.values())
+
+    # -- Effects ---------------------------------------------------------------------------------------------------
+
+    def _apply_effect(self, effect: events.Effect) -> None:
+        match effect:
+            case events.Send() | events.Serve() | events.Close():
+                if self.links is not None:
+                    _apply_link_effect(self.links, effect)
+            case events.Accepted():
+                self._on_accepted(effect)
+            case events.Relabel():
+                self._on_relabel(effect)
+            case events.Attached(log_id, branch, parent):
+                self._queue_write(log_id, lambda store: store.attach(log_id, branch, parent), 0)
+            case events.ReadBack():
+                self._spawn(self._read_back, effect)
+            case events.AppendProof(_, body):
+                self._spawn(self.append, Lane.CONTROL, Kind.FORK_PROOF, body)
+            case events.LogUntrusted(log_id, from_seq):
+                self._on_untrusted(log_id, from_seq)
+            case events.Revoked(statement):
+                self._on_revoked(statement)
+            case events.PeerPlan(_, log_id, entries, size):
+                self.on_notice(notices.DownloadPlanned(log_id, entries, size))
+            case events.PeerReady() | events.InSync():
+                self._on_link_progress(effect)
+            case events.Note(text):
+                self.on_notice(notices.OperatorNote(text))
+
+    def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
+        match effect:
+            case events.PeerReady(link, peer):
+                self._connected_peers[link] = (peer, trio.current_time())
+                self.on_notice(notices.PeerConnected(peer))
+                if self.links is not None:
+                    self.links.on_ready(link)
+            case events.InSync(link):
+                peer, since = self._connected_peers[link]
+                if link not in self._reported_in_sync:
+                    self._reported_in_sync.add(link)
+                    self.on_notice(notices.PeerInSync(peer, trio.current_time() - since))
+                if self.links is not None:
+                    self.links.on_in_sync(link)
+
+    def _spawn(self, work: Callable[..., Awaitable[object]], *arguments: object) -> None:
+        assert self._nursery is not None, "effects are applied only while the device is open"
+        self._nursery.start_soon(work, *arguments)
+
+    def _on_accepted(self, accepted: events.Accepted) -> None:
+        batch = accepted.run
+        if accepted.genesis.lane is not Lane.TELEMETRY:
+            self._reported_in_sync.clear()
+        if not accepted.on_disk:
+            self._queue_write(batch.log_id, deferred_write(accepted, batch.packed()), sum(map(len, batch.entries)))
+            if batch.log_id not in self.own_logs and not accepted.signatures_verified:
+                self.verifier.expect(len(batch.entries))
+        with self.application.changing:
+            self.application.fold(batch, accepted.genesis, self.node.untrusted_from.get(batch.log_id))
+        self._coverage.add(batch, accepted.genesis)
+        self.checkpoints.note_progress()
+
+    def _on_relabel(self, effect: events.Relabel) -> None:
+        self._queue_write(effect.log_id, lambda store: store.relabel(effect.log_id, effect.branch, effect.into), 0)
+
+    def _queue_write(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
+        """Queue a write of received data: to own.db for this device's logs, otherwise to replica.db."""
+        if log_id in self.own_logs:
+            self._fork_writes.append(work)
+            self._spawn(self._flush_fork_writes)
+        else:
+            self._changed_logs.add(log_id)
+            self.replica.put(work, size)
+
+    def _take_changed_heights(self) -> dict[bytes, int]:
+        """Return the heights of the changed logs. Called between events, when every accepted batch is queued."""
+        changed, self._changed_logs = self._changed_logs, set()
+        return heights(self.node.frontier, changed)
+
+    def _on_replica_durable(self, durable: dict[bytes, int]) -> None:
+        self.post(events.Stored(tuple(durable.items())))
+
+    def _on_untrusted(self, log_id: bytes, from_seq: int) -> None:
+        log = self.node.frontier.logs.get(log_id)
+        if log is not None:
+            with self.application.changing:
+                self.application.contest(log_id, log.genesis, from_seq)
+        self.on_notice(notices.ForkDetected(log_id, from_seq))
+
+    def _on_revoked(self, statement: RevocationStatement) -> None:
+        with self.application.changing:
+            self.application.revoke(statement)
+        digest = hashlib.sha256(statement.body).digest()
+        self._spawn(self.write_own, partial(BatchStore.put_statement, digest=digest, body=statement.body))
+        self.on_notice(notices.RevocationReceived(statement))
+
+    async def _read_back(self, effect: events.ReadBack) -> None:
+        chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
+        self.post(events.ReadBackDone(effect.token, chunks))
+
+    async def _make_durable(self) -> None:
+        """Wait until every entry that was folded would survive a power cut."""
+        await self._flush_fork_writes()
+        await self.replica.durable()
+
+    async def _flush_fork_writes(self) -> None:
+        """Store entries of this device's logs that were signed elsewhere, with a copy of its key."""
+        async with self._fork_writes_lock:
+            while self._fork_writes:
+                await self.write_own(self._fork_writes[0])
+                del self._fork_writes[0]
+
+    def _log_key(self, log_id: bytes) -> bytes:
+        return self.node.frontier.logs[log_id].genesis.certificate.log_key
+
+    # -- Running ---------------------------------------------------------------------------------------------------
+
+    def load(
+        self, own: BatchStore, replica: BatchStore, on_progress: Callable[[int, int], None] = lambda done, total: None
+    ) -> list[events.Effect]:
+        """Rebuild the node and the application from disk at startup. Return the effects to pass to :meth:`run`."""
+        save = self.checkpoints.save_while_loading
+        loaded = load_stores(
+            self, own, replica, self._coverage, on_progress=on_progress, between_logs=partial(save, is_complete=False)
+        )
+        save(is_complete=True)
+        self._changed_logs |= self.node.frontier.logs.keys() - self.own_logs
+        self._logs.open.earlier.extend(loaded.own_heads)
+        self.verifier.expect(loaded.unverified, arriving=False)
+        return loaded.effects
+
+    async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
+        """Start the background tasks and apply the effects that :meth:`load` returned."""
+        self._nursery = nursery
+        nursery.start_soon(self.replica.run)
+        nursery.start_soon(self.verifier.run)
+        nursery.start_soon(self._run_timer)
+        nursery.start_soon(self.checkpoints.run, self._make_durable)
+        for effect in effects:
+            self._apply_effect(effect)
+
+    async def _run_timer(self) -> None:
+        """Tick the node at its deadlines rather than periodically, so that an idle device can sleep."""
+        while True:
+            self._next_tick_at = self.node.deadline()
+            self._timer_changed = trio.Event()
+            with trio.move_on_at(self._next_tick_at):
+                await self._timer_changed.wait()
+            if trio.current_time() >= self.node.deadline():
+                self.post(events.Tick())
+
+
+def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events.Close) -> None:
+    match effect:
+        case events.Send(link, data):
+            links.send(link, data)
+        case events.Serve():
+            links.serve(effect)
+        case events.Close(link, reason, blame_peer):
+            links.close(link, reason, blame_peer=blame_peer)
+
+
+@asynccontextmanager
+async def open_host(
+    identity: Identity,
+    create: Callable[[DeviceFiles], _Host],
+    *,
+    program: str | None,
+    runtime: Runtime,
+    progress: LoadProgress | None,
+) -> AsyncIterator[_Host]:
+    """Load a host from its directory, which the caller has locked, and run it for the duration of the block.
+
+    Args:
+        create: Builds the host. It is called a second time if the checkpoint turns out to be unusable.
+        program: Identifies the application and the format of its tables. Another program's checkpoint is rebuilt.
+        progress: Shows a long rebuild of the checkpoint.
+    """
+    with open_device_files(identity, runtime, program) as files:
+
+        async def load(reason: str) -> tuple[_Host, list[events.Effect]]:
+            host = create(files)
+            on_progress = (lambda done, total: None) if progress is None else partial(progress, reason=reason)
+            return host, await runtime.in_thread(partial(host.load, files.own, files.replica_writer, on_progress))
+
+        try:
+            exists = await runtime.in_thread(files.checkpoint.open)
+            host, effects = await load("it is out of date" if exists else "there is none yet")
+        except CheckpointUnusable as error:
+            files.checkpoint.discard()
+            host, effects = await load(str(error))
+        async with trio.open_nursery() as nursery:
+            await host.run(nursery, effects)
+            yield host
+            await files.replica.flushed()
+            nursery.cancel_scope.cancel()
