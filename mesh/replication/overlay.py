@@ -25,7 +25,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import ClassVar, Final, TypeVar
 
 from mesh.core.zone import plain_zone
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
@@ -77,6 +77,9 @@ _Choice = TypeVar("_Choice")
 @dataclass(slots=True)
 class Overlay:
     """The peer selection of the device named `node`. Create a new one when the device moves to another zone."""
+
+    is_gateway: ClassVar[bool] = False
+    """True if the device announces itself as a gateway, which isolated devices may dial."""
 
     node: str
     zone: str
@@ -383,12 +386,13 @@ class Overlay:
         ]
 
     def _counted(self) -> list[int]:
-        """Return the links that count against the capacity, oldest first."""
-        return [
-            link_id
+        """Return the links that count against the capacity, oldest first. A peer that reconnects counts once."""
+        by_node = {
+            link.node: link_id
             for link_id, link in self._links.items()
             if not link.leaving and self._is_counted(link.node, bridges=link.bridges) and not self._is_static(link)
-        ]
+        }
+        return list(by_node.values())
 
     def _is_counted(self, node: str, *, bridges: bool) -> bool:
         candidate = self._candidates.get(node)

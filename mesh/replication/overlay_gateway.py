@@ -15,7 +15,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import ClassVar, Final
 
 from mesh.limits import LINKS_MAX
 from mesh.replication.frontier import Frontier, entry_count
@@ -51,6 +51,8 @@ def entries_by_node(frontier: Frontier) -> Counter[str]:
 @dataclass
 class GatewayOverlay(Overlay):
     """An :class:`Overlay` that also polls silent devices and shares its links in turns."""
+
+    is_gateway: ClassVar[bool] = True
 
     count_entries: Callable[[], Mapping[str, int]] = dict
     """Returns the current :func:`entries_by_node`."""

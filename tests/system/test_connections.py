@@ -11,13 +11,13 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.replication import link_policy
 from mesh.replication.messages import Bye
 from mesh.replication.overlay import NEWER_LINK
 from mesh.shell.devices.device import open_device
 from mesh.shell.doctor.checks import ExaminedDevice, Severity
 from mesh.shell.doctor.network import check_network
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net import network as network_module
 from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
 from mesh.shell.net.link import Link
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
@@ -120,7 +120,7 @@ async def test_duplicate_warning_ends_after_the_copy_is_gone(mock_clock):
 
 @pytest.mark.parametrize("is_first_preferred", [True, False])
 async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch, is_first_preferred):
-    monkeypatch.setattr(network_module, "CROSSING_S", PATIENCE_S)
+    monkeypatch.setattr(link_policy, "CROSSING_S", PATIENCE_S)
     dialler, listener = sorted(bars, key=lambda bar: bar.device.certificate.serial, reverse=not is_first_preferred)
     notes = []
     async with (

@@ -17,12 +17,10 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.replication.overlay import NEWER_LINK
+from mesh.replication.link_policy import OTHER_INSTANCE
 from mesh.shell.net.tls import INSTANCE_BYTES
 from mesh.shell.system.alerts import Alert
 
-OTHER_INSTANCE: Final = f"{NEWER_LINK}, from another process"
-"""The reason in the bye on a link that another instance replaces."""
 DUPLICATE_WARNING_S: Final = 600.0
 """A warning ends this long after the last evidence."""
 INSTANCES_PER_DEVICE_MAX: Final = 64

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import ssl
 from dataclasses import dataclass, field
 from functools import partial
@@ -12,9 +11,9 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.device.outbox import LogTransfer, Outbox
-from mesh.limits import KEEPALIVE_S
-from mesh.replication.events import LinkSlow, Received, Serve
+from mesh.replication.events import Received, Serve
 from mesh.replication.node import TIMED_OUT
+from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.devices.host import Host
 from mesh.shell.net.tcp_monitor import TcpMonitor
 
@@ -23,12 +22,6 @@ GATHER_S: Final = 0.25
 """A partial frame is passed to the node after this long, so that a slow peer is not mistaken for a dead one."""
 CHUNKS_PER_READ: Final = 4
 """About one megabyte per read from the store."""
-STALL_S: Final = KEEPALIVE_S + 0.25
-"""After this long without readable data, the kernel is asked whether segments still arrive."""
-STALL_S_MAX: Final = 60.0
-"""Segments that never become readable keep a link alive for at most this long."""
-POLL_S: Final = 1.0
-"""The interval between checks of a slow or stalled link."""
 GOODBYE_S: Final = 0.5
 """The time that a closing link has to deliver its `Bye` message before it is aborted."""
 WENT_AWAY: Final = "the peer went away"
@@ -41,22 +34,18 @@ class Link:
 
     number: int
     peer: DeviceCertificate
-    dialled: bool
     stream: trio.abc.Stream
     scope: trio.CancelScope
-    since: float = field(default_factory=trio.current_time)
-    instance: bytes | None = None
-    """The instance id of the peer's process; None for earlier releases."""
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
     closing: str | None = None
     _stall_timer: trio.CancelScope = field(default_factory=trio.CancelScope)
-    _read_at: float = field(default_factory=trio.current_time)
-    _polled_at: float = -math.inf
     _monitor: TcpMonitor = field(init=False)
+    _detector: SlowLinkDetector = field(init=False)
 
     def __post_init__(self) -> None:
         self._monitor = TcpMonitor(self.stream)
+        self._detector = SlowLinkDetector(self.number, self._monitor.timing, trio.current_time())
 
     @property
     def has_failed(self) -> bool:
@@ -98,22 +87,16 @@ class Link:
 
     async def _watch_stalls(self, device: Host) -> None:
         """Report data that is arriving but not yet readable as a sign of life. Never wakes on a healthy link."""
-        pause_s = STALL_S
         while True:
-            with trio.move_on_after(pause_s) as self._stall_timer:
+            with trio.move_on_at(self._detector.deadline) as self._stall_timer:
                 await trio.sleep_forever()
-            pause_s = POLL_S
-            if trio.current_time() < self._read_at + STALL_S_MAX and self._monitor.is_receiving():
-                device.post(LinkSlow(self.number))
-                device.post(Received(self.number, b""))
+            for event in self._detector.on_stalled(trio.current_time()):
+                device.post(event)
 
     def _record_read(self, device: Host) -> None:
-        now = self._read_at = trio.current_time()
-        self._stall_timer.deadline = now + STALL_S
-        if now >= self._polled_at + POLL_S:
-            self._polled_at = now
-            if self._monitor.is_slow():
-                device.post(LinkSlow(self.number))
+        for event in self._detector.on_read(trio.current_time()):
+            device.post(event)
+        self._stall_timer.deadline = self._detector.deadline
 
     async def _read(self, device: Host, scope: trio.CancelScope) -> None:
         while True:

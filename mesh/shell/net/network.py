@@ -1,13 +1,12 @@
 """A device's mesh networking: accept connections, dial peers, and keep at most one link to each.
 
-This module opens and closes links. :mod:`mesh.replication.overlay` decides which peers to dial, admit and drop, and
-:mod:`mesh.shell.net.peer_manager` executes those decisions.
+This module opens and closes links. :mod:`mesh.replication.link_policy` decides which connections to admit.
+:mod:`mesh.replication.overlay`, driven by :mod:`mesh.shell.net.peer_manager`, decides which peers to dial and drop.
 """
 
 from __future__ import annotations
 
 import errno
-import math
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,18 +16,16 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Role
-from mesh.core.zone import ACROSS_ZONES
 from mesh.errors import LocalError, PeerError
-from mesh.limits import CROSSING_S, DIAL_S_MAX, HANDSHAKE_S_MAX, LINKS_MAX, REFUSED_PEER_S
+from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
 from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
+from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create_overlay
 from mesh.replication.messages import Bye, encode_message
-from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, TAKE_TURNS, Overlay
-from mesh.replication.overlay_events import Event, LinkClosed, LinkInSync, LinkOpened, LinkReady
-from mesh.replication.overlay_gateway import GatewayOverlay, entries_by_node
+from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
+from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery
-from mesh.shell.net.duplicate_identity import OTHER_INSTANCE, DuplicateDetector
+from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_link_local, listen_ipv6
 from mesh.shell.net.link import GOODBYE_S, Link
 from mesh.shell.net.peer_manager import Address, DialResult, PeerManager, static_candidates
@@ -88,13 +85,13 @@ class Network:
     _peer_manager: PeerManager | None = None
     """None while moving between zones."""
     _handshakes: HandshakeLimiter = field(default_factory=HandshakeLimiter)
-    _refused_until: dict[int, float] = field(default_factory=dict)
-    """Serial number -> end of the ban for a protocol violation. Bounded by the number of enrolled devices."""
+    _policy: LinkPolicy = field(init=False)
     _probes: dict[int, trio.CancelScope] = field(default_factory=dict)
     """The newest link test of each device, by serial number."""
     _duplicates: DuplicateDetector = field(init=False)
 
     def __post_init__(self) -> None:
+        self._policy = LinkPolicy(self.device.certificate, self.device.node.revocations)
         self._duplicates = DuplicateDetector(self.device.certificate, self.report)
         self.device.alerts.add_source(self._duplicates.alerts)
 
@@ -112,9 +109,9 @@ class Network:
         if link in self.links:
             if blame_peer:
                 self.refused += 1
-                self._refused_until[self.links[link].peer.serial] = trio.current_time() + REFUSED_PEER_S
             else:
                 self._duplicates.closed_by(self.links[link].peer, reason)
+            self._policy.on_closing(link, trio.current_time(), blame_peer=blame_peer)
             self.links[link].close(reason)
 
     def on_ready(self, link: int) -> None:
@@ -129,6 +126,7 @@ class Network:
         if link is not None and link.closing is None:
             self.device.post(LinkDown(number))
             link.send(encode_message(Bye(reason)))
+            self._policy.on_closing(number, trio.current_time())
             link.close(reason)
 
     # -- Running ---------------------------------------------------------------------------------------------------
@@ -151,6 +149,7 @@ class Network:
             self.device.links = None
             for number in list(self.links):
                 del self.links[number]
+                self._policy.on_closed(number, "", trio.current_time())
                 self.device.link_ended(number, "this program ends")
 
     async def move(self, zone: str) -> None:
@@ -210,7 +209,7 @@ class Network:
                 node = peer.node
                 if negotiated_protocol(stream) == PROBE_PROTOCOL:
                     await self._answer_probe(stream, peer, scope)
-                elif link := await self._admit(stream, peer, instance, scope, candidate):
+                elif link := await self._admit(stream, Connection(peer, instance, candidate), scope):
                     await link.run(self.device)
         except SilentDisconnect:
             pass  # A port monitor.
@@ -238,16 +237,17 @@ class Network:
         if self.links.pop(link.number, None) is None:
             return
         reason = link.closing or "this end was stopped"
+        closed = self._policy.on_closed(link.number, reason, trio.current_time())
         was_established = self.device.link_ended(link.number, reason, has_failed=link.has_failed)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
         if (
             not was_established
-            and self._link_to(link.peer) is None
+            and self._policy.link_to(link.peer) is None
             and ENOUGH_LINKS not in reason
             and NEWER_LINK not in reason
         ):
             self.report(f"a link to {link.peer.name} could not be established: {reason}")
-        self._notify_peer_manager(LinkClosed(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
+        self._notify_peer_manager(closed)
         if not self.links:
             self._no_links.set()
 
@@ -274,78 +274,34 @@ class Network:
         """The number of inbound connections that are not authenticated yet."""
         return len(self._handshakes)
 
-    async def _admit(
-        self,
-        stream: trio.abc.Stream,
-        peer: DeviceCertificate,
-        instance: bytes | None,
-        scope: trio.CancelScope,
-        candidate: str | None,
-    ) -> Link | None:
-        """Create a link, unless the peer is banned, is this device, exceeds the limit or has a preferred link."""
-        revoked = peer.serial in self.device.node.revocations  # Always admitted, so that the node can tell it.
-        if self._is_refused(peer) and not revoked:
+    async def _admit(self, stream: trio.abc.Stream, connection: Connection, scope: trio.CancelScope) -> Link | None:
+        """Execute the policy's decision on a connection, and return the new link if there is one."""
+        number = self._last_link_number + 1
+        overlay = None if self._peer_manager is None else self._peer_manager.overlay
+        decision = self._policy.admit(number, connection, overlay, trio.current_time())
+        if isinstance(decision, Refused):
+            if decision.reason is not None:
+                await _reject(stream, decision.reason)
             return None
-        if peer.serial == self.device.certificate.serial:
-            return None
-        if len(self.links) >= LINKS_MAX or not (revoked or self._has_room(peer, candidate)):
-            await _reject(stream, ENOUGH_LINKS if self._peer_manager is None else self._peer_manager.overlay.refusal)
-            return None
-        if (other := self._link_to(peer)) is not None:
-            is_same_process = other.instance == instance
-            is_crossing = is_same_process and trio.current_time() - other.since < CROSSING_S
-            other_is_preferred = self._is_preferred(peer, dialled=other.dialled)
-            if is_crossing and other_is_preferred and not self._is_preferred(peer, dialled=candidate is not None):
-                await _reject(stream, NEWER_LINK)
-                return None
-            self._disconnect(other.number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
-        self._last_link_number += 1
-        link = self.links[self._last_link_number] = Link(
-            self._last_link_number, peer, candidate is not None, stream, scope, instance=instance
-        )
-        self._notify_peer_manager(LinkOpened(link.number, peer.node, _bridges_zones(peer), candidate))
-        self.device.post(LinkUp(link.number, peer))
+        if decision.replaces is not None:
+            self._disconnect(decision.replaces.link, decision.replaces.reason)
+        self._last_link_number = number
+        link = self.links[number] = Link(number, connection.peer, stream, scope)
+        self._notify_peer_manager(decision.opened)
+        self.device.post(LinkUp(number, connection.peer))
         return link
-
-    def _link_to(self, peer: DeviceCertificate) -> Link | None:
-        return next(
-            (link for link in self.links.values() if link.peer.serial == peer.serial and not link.closing), None
-        )
-
-    def _is_refused(self, peer: DeviceCertificate) -> bool:
-        return trio.current_time() < self._refused_until.get(peer.serial, -math.inf)
-
-    def _has_room(self, peer: DeviceCertificate, candidate: str | None) -> bool:
-        if self._peer_manager is None:
-            return False
-        overlay = self._peer_manager.overlay
-        return overlay.has_room(peer.node, trio.current_time(), bridges=_bridges_zones(peer), candidate=candidate)
-
-    def _is_preferred(self, peer: DeviceCertificate, *, dialled: bool) -> bool:
-        """Break the tie between simultaneous dials: both ends keep the link dialled by the smaller serial number."""
-        return dialled == (self.device.certificate.serial < peer.serial)
 
     # -- Finding peers ---------------------------------------------------------------------------------------------
 
-    @property
-    def _is_gateway(self) -> bool:
-        return Role.GATEWAY in self.device.certificate.roles and not self.settings.zone_bound
-
     def _create_peer_manager(self, transport: LinkTransport, nursery: trio.Nursery) -> PeerManager:
-        certificate, settings = self.device.certificate, self.settings
-        addresses = dict(static_candidates([(peer.host, peer.port) for peer in settings.peers]))
-        policy: Callable[..., Overlay] = Overlay
-        if self._is_gateway:
-            policy = partial(GatewayOverlay, count_entries=partial(entries_by_node, self.device.node.frontier))
-        overlay = policy(
-            certificate.node,
-            self.device.node.zone,
+        addresses = dict(static_candidates([(peer.host, peer.port) for peer in self.settings.peers]))
+        overlay = create_overlay(
+            self.device.certificate,
+            self.device.node,
             self.device.surroundings.jitter,
             trio.current_time(),
-            bridges=_bridges_zones(certificate) and not settings.zone_bound,
             static_peers=tuple(addresses),
-            is_transient=settings.zone_bound and Role.COURIER in certificate.roles,
-            discovers=settings.mdns,
+            discovers=self.settings.mdns,
         )
 
         async def dial(candidate: str, address: Address) -> DialResult:
@@ -364,7 +320,7 @@ class Network:
             node=self.device.certificate.node,
             zone=self.device.node.zone,
             port=self.port,
-            is_gateway=self._is_gateway,
+            is_gateway=peer_manager.overlay.is_gateway,
         )
         suspect, suspects = trio.open_memory_channel[discovery.OwnNameAnnounced](1)
         peer_manager.nursery.start_soon(self._check_own_name, transport, suspects)
@@ -404,10 +360,6 @@ async def _connect(transport: LinkTransport, address: Address) -> trio.abc.Strea
     with trio.move_on_after(DIAL_S_MAX), suppress(OSError, UnicodeError):  # UnicodeError: an invalid host name.
         return await transport.dial(*address)
     return None
-
-
-def _bridges_zones(certificate: DeviceCertificate) -> bool:
-    return bool(certificate.roles & ACROSS_ZONES)
 
 
 async def _reject(stream: trio.abc.Stream, reason: str) -> None:

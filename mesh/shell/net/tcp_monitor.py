@@ -1,7 +1,6 @@
 """Measure a link's throughput, latency and liveness from the kernel's TCP statistics.
 
-TLS delivers nothing until a record is complete, and TCP nothing behind a lost segment. On a slow link either can take
-longer than the silence timeout although segments keep arriving. Only the kernel sees those segments.
+Only the kernel sees segments that are not readable yet. :mod:`mesh.replication.slow_links` interprets the figures.
 """
 
 from __future__ import annotations
@@ -14,8 +13,8 @@ from typing import Final, NamedTuple
 
 import trio
 
-SLOW_ROUND_TRIP_S: Final = 0.5
-"""A link with a longer round trip counts as slow. One full packet takes 0.4 s at 32 kbit/s."""
+from mesh.replication.slow_links import LinkTiming
+
 WRITE_BYTES_MIN: Final = 2048
 WRITE_S: Final = 0.5
 """Writes are sized to cross the link in about this time."""
@@ -39,15 +38,10 @@ class TcpMonitor:
         self._acknowledged_bytes = 0
         self._measured_at = trio.current_time()
 
-    def is_slow(self) -> bool:
-        """Return whether round trips are too long for the protocol's usual retry timers."""
+    def timing(self) -> LinkTiming | None:
+        """Return the connection's current timing, or None if the stream has no statistics."""
         sample = self._sample()
-        return sample is not None and sample.round_trip_s > SLOW_ROUND_TRIP_S
-
-    def is_receiving(self) -> bool:
-        """Return whether a data segment arrived recently, allowing two round trips for a retransmission."""
-        sample = self._sample()
-        return sample is not None and sample.silent_s < _RECENT_S + 2 * sample.round_trip_s
+        return None if sample is None else LinkTiming(sample.silent_s, sample.round_trip_s)
 
     def write_bytes(self) -> int:
         """Return how much to write at once, from a moving average of the acknowledged bytes per second."""

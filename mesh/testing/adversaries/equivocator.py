@@ -81,7 +81,7 @@ class Equivocator(AdversaryProcess):
         twin_storage = SimStorage(world.clock, self.attack_rng, storage.fsync_ms, world.batch_pool)
         twin_storage.own, twin_storage.replica = storage.own.copy(), storage.replica.copy()
         self.twin = TwinProcess(world, self.enrolled, twin_storage, self.node.zone, self.attack_rng)
-        self.twin.links = self.links
+        self.twin.links, self.twin.link_policy = self.links, self.link_policy
         self._twin_links: set[int] = set()
         self._growth = BranchGrowth.EQUAL
         self._honest_sales = self.attack_rng.randint(*SALES_BEFORE_FORK)

@@ -119,13 +119,9 @@ class FaultInjector:
         if connection is None:
             return False
         first, second = (self._world.devices[end.owner] for end in connection.ends)
-        if first.process is None or second.process is None or not self._world.network.can_reach(first, second):
+        if first.peer_manager is None or not second.is_up or not self._world.network.can_reach(first, second):
             return False
-        near, far = self._world.network.open(
-            (first, first.process, first.certificate), (second, second.process, second.certificate)
-        )
-        first.process.link_up(near)
-        second.process.link_up(far)
+        first.peer_manager.connect(second)
         return True
 
     def _pair_cut(self) -> bool:

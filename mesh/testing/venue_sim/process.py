@@ -1,7 +1,7 @@
 """A simulated device process: the production replication node and views, with their I/O performed in virtual time.
 
-This module replaces the threads, sockets and SQLite of `mesh.shell.devices`. It only executes effects; all protocol
-decisions are made by production code.
+This module replaces the threads, sockets and SQLite of `mesh.shell.devices` and `mesh.shell.net.link`. It executes the
+effects of the production node, link policy and slow link detector.
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ from mesh.device.coverage import Coverage
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
-from mesh.limits import REFUSED_PEER_S
 from mesh.replication import events, overlay_events
+from mesh.replication.link_policy import LinkPolicy
 from mesh.replication.messages import Bye, encode_message
 from mesh.replication.node import Node
+from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.stored_proofs import load_proofs
 from mesh.testing.venue_sim.prover import SimProver
@@ -83,6 +84,7 @@ class _Append:
 @dataclass(slots=True)
 class _Link:
     end: ConnectionEnd
+    detector: SlowLinkDetector
     outbox: Outbox = field(default_factory=Outbox)
 
 
@@ -103,7 +105,7 @@ class SimProcess:
         self.node = Node(enrolled.certificate, self.root, zone)
         self.alive = True
         self.links: dict[int, _Link] = {}
-        self.refused_until: dict[int, float] = {}
+        self.link_policy = LinkPolicy(self.certificate, self.node.revocations)
         self.synced_at: dict[int, float] = {}
         self.prover = SimProver(self, world.clock, lambda conflict: world.on_conflict_proven(self.name, conflict))
         self.verifier = SimVerifier(storage, self.node, self.post, lambda: self.alive)
@@ -224,7 +226,7 @@ class SimProcess:
             self.synced_at[link] = self.world.clock.now
             self.world.notify_peer_manager(self.name, overlay_events.LinkInSync(link))
         elif link in self.links:
-            self.world.notify_peer_manager(self.name, overlay_events.LinkReady(link, self.zone_of(link)))
+            self.world.notify_peer_manager(self.name, overlay_events.LinkReady(link, self.node.zone_of(link)))
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
         batch, genesis = accepted.run, accepted.genesis
@@ -361,20 +363,30 @@ class SimProcess:
     # -- Links -----------------------------------------------------------------------------------------------------
 
     def link_up(self, end: ConnectionEnd) -> None:
-        """Take ownership of an established connection."""
-        self.links[end.number] = _Link(end)
+        """Take ownership of a connection that the link policy has admitted."""
+        detector = SlowLinkDetector(end.number, lambda: self.world.network.timing(end), self.world.clock.now)
+        self.links[end.number] = _Link(end, detector)
         self.world.trace.note(self.world.clock.now_us, self.name, f"link to {end.peer.name}")
+        self._watch_stalls(end.number)
         self.post(events.LinkUp(end.number, end.peer))
+
+    def _watch_stalls(self, number: int) -> None:
+        if self.alive and (link := self.links.get(number)) is not None:
+            if self.world.clock.now >= link.detector.deadline:
+                for event in link.detector.on_stalled(self.world.clock.now):
+                    self.post(event)
+            self.world.clock.at_us(int(link.detector.deadline * US_PER_S) + 2, lambda: self._watch_stalls(number))
 
     def receive(self, number: int, data: bytes) -> None:
         if self.alive and number in self.links:
+            for event in self.links[number].detector.on_read(self.world.clock.now):
+                self.post(event)
             self.post(events.Received(number, data))
 
     def on_disconnected(self, number: int) -> None:
         if self.links.pop(number, None) is not None and self.alive:
-            self.synced_at.pop(number, None)
             self.post(events.LinkDown(number))
-            self.world.notify_peer_manager(self.name, overlay_events.LinkClosed(number))
+            self._end_link(number, "the peer went away", blame_peer=False)
 
     def disconnect(self, number: int, reason: str) -> None:
         """Close a link gracefully. The node is told first, so that it sends nothing after `Bye`."""
@@ -409,10 +421,6 @@ class SimProcess:
         self.world.trace.note(self.world.clock.now_us, self.name, f"moved to {zone}")
         self.post(events.ZoneChanged(zone))
 
-    def zone_of(self, number: int) -> str:
-        """Return the peer's zone at the time the link was established."""
-        return self.links[number].end.peer_zone
-
     def _send(self, number: int, data: bytes) -> None:
         link = self.links.get(number)
         if link is not None:
@@ -442,11 +450,22 @@ class SimProcess:
         if link is None:
             return
         if effect.blame_peer:
-            self.refused_until[link.end.peer.serial] = self.world.clock.now + REFUSED_PEER_S
             self.world.on_peer_blamed(self.name, link.end.peer.name, effect.reason)
         link.outbox.close()
         self.links[effect.link] = link
         self.world.network.pump(link.end)  # Flush the `Bye` message.
         self.links.pop(effect.link, None)
         self.world.network.close(link.end)
-        self.world.notify_peer_manager(self.name, overlay_events.LinkClosed(effect.link, effect.blame_peer))
+        self._end_link(effect.link, effect.reason, blame_peer=effect.blame_peer)
+
+    def _end_link(self, number: int, reason: str, *, blame_peer: bool) -> None:
+        """Tell the overlay only after the current event, because a real link's tasks take a moment to end."""
+
+        def report() -> None:
+            if self.alive:
+                closed = self.link_policy.on_closed(number, reason, self.world.clock.now)
+                self.world.notify_peer_manager(self.name, closed)
+
+        self.synced_at.pop(number, None)
+        self.link_policy.on_closing(number, self.world.clock.now, blame_peer=blame_peer)
+        self.world.clock.after(0, report)

@@ -29,7 +29,6 @@ from mesh.testing.venue_sim.checkout import stored_intents
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.ground_truth import GroundTruth, ObservedPayment
 from mesh.testing.venue_sim.limit_oracle import find_limit_violation
-from mesh.testing.venue_sim.peer_manager import may_link
 from mesh.testing.venue_sim.phones import SimChunkServer, SimPhone
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.settlement import SimGateway, SimSettlementService
@@ -223,17 +222,16 @@ class World:
         hook = self._boot_hooks.get(device.name)
         if hook is not None:
             hook(device, process)
-        self.network_changed(device.zone)
+        self.network_changed(None if device.name in self.gateways else device.zone)
 
     def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
-        near = self._devices_by_zone().get(device.zone, ())
+        gateways = [self.devices[name] for name in self.gateways if self.devices[name].zone != device.zone]
         return [
             other
-            for other in (self.devices.values() if across else near)
+            for other in (self.devices.values() if across else self._devices_by_zone().get(device.zone, []) + gateways)
             if other.certificate.serial != device.certificate.serial  # Also excludes its clones.
             and other.is_up
             and self.network.can_reach(device, other)
-            and may_link(device, other)
         ]
 
     def _devices_by_zone(self) -> dict[str, list[SimDevice]]:
@@ -333,9 +331,9 @@ class World:
         self.trace.note(self.clock.now_us, device, f"blames {peer}: {reason}")
 
     def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None:
-        company = self.devices[device].peer_manager
-        if company is not None:
-            company.handle(event)
+        peer_manager = self.devices[device].peer_manager
+        if peer_manager is not None:
+            peer_manager.handle(event)
 
     def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None:
         self.truth.sent[to] += count

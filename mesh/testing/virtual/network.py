@@ -18,6 +18,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.replication.slow_links import LinkTiming
 from mesh.testing.scenario import LinkQuality
 from mesh.testing.virtual.clock import US_PER_S, VirtualClock
 
@@ -65,6 +66,18 @@ class ConnectionEnd:
     pumping: bool = False
     silent: bool = False
     """True if everything sent from this end is dropped."""
+    received_at_us: int = 0
+    round_trip_us: float = 0.0
+    """The smoothed round trip time of this end's packets; 0 before the first."""
+    deviation_us: float = 0.0
+
+    def record_round_trip(self, sample_us: int) -> None:
+        """Update the estimate as TCP does (RFC 6298)."""
+        if not self.round_trip_us:
+            self.round_trip_us, self.deviation_us = sample_us, sample_us / 2
+            return
+        self.deviation_us += (abs(sample_us - self.round_trip_us) - self.deviation_us) / 4
+        self.round_trip_us += (sample_us - self.round_trip_us) / 8
 
 
 @dataclass(slots=True, eq=False)
@@ -160,6 +173,7 @@ class SimNetwork:
         near = ConnectionEnd(self._next_number(), first[0].name, first[1], second[2], second[0].zone_name, connection)
         far = ConnectionEnd(self._next_number(), second[0].name, second[1], first[2], first[0].zone_name, connection)
         near.other, far.other = far, near
+        near.received_at_us = far.received_at_us = self._clock.now_us
         connection.ends = (near, far)
         self.connections[connection] = None
         self.stats.connections += 1
@@ -194,7 +208,9 @@ class SimNetwork:
             observer(data)
         transmit_us = round(len(data) * 8 * 1000 / quality.rate_kbit_s)
         end.busy_until_us = max(end.busy_until_us, now) + transmit_us
-        arrival_us = end.busy_until_us + self._latency_us(quality)
+        latency_us = self._latency_us(quality)
+        arrival_us = end.busy_until_us + latency_us
+        end.record_round_trip(arrival_us - now + latency_us)
         if quality.loss and self._rng.random() < quality.loss:
             self.stats.stalls += 1
             arrival_us += round(quality.stall_ms * 1000)
@@ -219,12 +235,21 @@ class SimNetwork:
         end.in_flight_bytes -= len(data)
         other = end.other
         if other.up and not end.silent:
+            other.received_at_us = self._clock.now_us
             split_at = self._rng.randrange(1, len(data)) if self._should_split(end, data) else len(data)
             other.handler.receive(other.number, data[:split_at])
             if split_at < len(data) and other.up:
                 other.handler.receive(other.number, data[split_at:])
         if end.up:
             self.pump(end)
+
+    def timing(self, end: ConnectionEnd) -> LinkTiming:
+        """Return what the kernel would report. Segments arrive for as long as the other end is transmitting."""
+        sender, now = end.other, self._clock.now_us
+        segment_at_us = end.received_at_us
+        if sender.in_flight and not sender.silent and not end.connection.broken:
+            segment_at_us = max(segment_at_us, min(now, sender.busy_until_us))
+        return LinkTiming((now - segment_at_us) / US_PER_S, (end.round_trip_us + 4 * end.deviation_us) / US_PER_S)
 
     def _should_split(self, end: ConnectionEnd, data: bytes) -> bool:
         return len(data) > 1 and self._rng.random() < end.connection.quality.split

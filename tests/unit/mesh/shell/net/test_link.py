@@ -14,7 +14,7 @@ async def test_link_that_breaks_while_more_waits_to_be_sent_ends_alone(tmp_path)
     venue = Venue()
     own, peer = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     here, _there = trio.testing.memory_stream_pair()
-    link = Link(1, peer.certificate, True, here, trio.CancelScope())
+    link = Link(1, peer.certificate, here, trio.CancelScope())
 
     async def break_off():
         link.send(b"queued while the one before was under way")
