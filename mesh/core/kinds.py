@@ -92,6 +92,10 @@ class Kind(IntEnum):
     """How the clocks that a device has read differ from its own, for the next HEARTBEAT; telemetry lane."""
 
 
+APPLICATION_KINDS: Final = range(1000, 2**16)
+"""The kinds that applications of :mod:`mesh.node` define for themselves. `Kind` never uses them."""
+
+
 class Lane(IntEnum):
     """A replication priority class, lowest value first. Each process writes its own log in each lane."""
 

@@ -1,0 +1,31 @@
+"""Replicated, signed logs for any application. docs/LIBRARY.md is the manual.
+
+An :class:`Authority` enrols members. Each member opens a :class:`Node`, appends entries, and reads everybody's entries
+as events. Nodes that have exchanged their logs agree on which entries are *trusted*:
+
+1. An entry counts only if an enrolled member signed it, and all earlier entries of its log are present.
+2. A log is trusted up to its first fork or bad signature.
+3. Once a member is revoked, exactly the entries that the revocation keeps are trusted.
+
+Only trusted entries are delivered. If one loses that status later, a :class:`Retraction` follows. Errors are those of
+:mod:`mesh.errors`.
+"""
+
+from mesh.core.kinds import APPLICATION_KINDS
+from mesh.node.authority import Authority
+from mesh.node.cursor import Cursor
+from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
+from mesh.node.member import Node, open_node
+
+__all__ = [
+    "APPLICATION_KINDS",
+    "Authority",
+    "Cursor",
+    "Entry",
+    "Event",
+    "Fork",
+    "Node",
+    "Retraction",
+    "Revocation",
+    "open_node",
+]

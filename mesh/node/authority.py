@@ -1,0 +1,134 @@
+"""The library's certificate authority. :mod:`mesh.shell.office.authority` keeps its key and registry."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterable
+from os import PathLike
+from pathlib import Path
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import check_device_name, same_device_name
+from mesh.core.enrolment import EnrolmentResponse
+from mesh.core.entry import Position
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.revocation import parse_revocation, sign_revocation
+from mesh.errors import LocalError, TapmeshError
+from mesh.node.directories import mark_directory, require_marker
+from mesh.node.events import Entry
+from mesh.node.feed import trusted_head
+from mesh.node.index import APPLICATION_LANE
+from mesh.node.member import Node, host_of
+from mesh.shell.identity.enrolment import install_certificate, make_device
+from mesh.shell.office.authority import ROOT_KEY_FILE, create_authority, open_authority
+from mesh.shell.office.restore_detection import record_location
+
+
+class Authority:
+    """The root key of one mesh, which decides who is a member. Nodes replicate without it.
+
+    The constructor opens an existing authority; :meth:`create` makes a new one.
+
+    Args:
+        directory: A directory that :meth:`create` made.
+        moved: Confirms that a directory that was copied or restored knows every member, and that the original is no
+            longer used. Otherwise such a directory enrols nobody, because it could issue a name twice.
+
+    Raises:
+        LocalError: The directory is not an authority's, or other users can read its key.
+    """
+
+    def __init__(self, directory: str | PathLike[str], *, moved: bool = False) -> None:
+        require_marker(Path(directory), "authority")
+        self._registry = open_authority(Path(directory))
+        if moved:
+            record_location(self._registry.directory / ROOT_KEY_FILE)
+
+    @classmethod
+    def create(cls, directory: str | PathLike[str], name: str) -> Authority:
+        """Create a mesh with a new root key.
+
+        Args:
+            directory: Where to keep the key. It must not exist, but its parent must.
+            name: The name in the root certificate, with 1 to 64 bytes.
+
+        Returns:
+            The new authority.
+
+        Raises:
+            LocalError: The name is invalid, or the directory cannot be created.
+        """
+        if (problem := check_device_name(name)) is not None:
+            raise LocalError(f"invalid name {name!r}: {problem}")
+        create_authority(Path(directory), name)
+        mark_directory(Path(directory), "authority")
+        return cls(directory)
+
+    def enrol(self, directory: str | PathLike[str], name: str) -> None:
+        """Create a member's keys and certificate. Move the directory to the member's machine; it is a secret.
+
+        Other members need not be told: they accept every certificate of their authority that is not revoked.
+
+        Args:
+            directory: The member's directory, for `open_node`. It must not exist, but its parent must.
+            name: The member's name, with 1 to 64 bytes. It can never be used again in this mesh.
+
+        Raises:
+            LocalError: The name is invalid or resembles a member's, the directory cannot be created, or the authority
+                was copied (see `moved`). Nothing was changed.
+        """
+        registry, path = self._registry, Path(directory)
+        if registry.is_restored:
+            raise LocalError(
+                f"{registry.directory} was copied or restored, so it may not know every member. If it does, and the "
+                "original is no longer used, open it with moved=True"
+            )
+        if (taken := self._find(name)) is not None:
+            raise LocalError(f"{taken.name!r} is already enrolled; choose another name")
+        request = make_device(path, name)
+        try:
+            certificate = registry.sign_request(request, frozenset({Role.READER}))
+        except TapmeshError:
+            shutil.rmtree(path)
+            raise
+        install_certificate(path, EnrolmentResponse(registry.root, certificate, ()))
+        mark_directory(path, "member")
+
+    async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
+        """Revoke a member for good. Each node that learns of it disconnects the member, and reports a `Revocation`.
+
+        Revoking a member again replaces the entries that are kept.
+
+        Args:
+            name: The member to revoke.
+            node: Another member's node, which stores the revocation durably and spreads it.
+            keep: The entries that stay trusted, together with all earlier entries of their logs. Entries of other
+                authors are ignored. The default is whatever `node` trusts now, so let it catch up first.
+
+        Raises:
+            LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.
+        """
+        registry, host = self._registry, host_of(node)
+        if host.root.der != registry.root.der:
+            raise LocalError(f"{node.name} is a member of another mesh; nothing was revoked")
+        authors = (log.genesis.certificate for log in host.node.frontier.logs.values())
+        member = self._find(name) or next((author for author in authors if author.name == name), None)
+        if member is None:
+            raise LocalError(f"no member is named {name!r}; nothing was revoked")
+        if host.certificate.serial == member.serial or host.certificate.serial in host.node.revocations:
+            raise LocalError(f"peers would not listen to {node.name}; nothing was revoked. Use another member's node")
+        if keep is None:
+            logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
+            log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
+            cutoff = {log_id: head for log_id in log_ids if (head := await trusted_head(host, host.index, log_id))}
+        else:
+            kept = sorted((entry for entry in keep if entry.author == member.name), key=lambda entry: entry.seq)
+            cutoff = {entry.log_id: Position(entry.seq, entry.id) for entry in kept}
+        numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
+        number = max([host.node.revocations.number(member.serial), *numbers]) + 1
+        body = sign_revocation(registry.key.sign, serial=member.serial, number=number, cut=cutoff)
+        registry.store_revocation(parse_revocation(body, registry.root))
+        await host.append(Lane.CONTROL, Kind.REVOCATION, body)
+
+    def _find(self, name: str) -> DeviceCertificate | None:
+        return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)

@@ -1,0 +1,82 @@
+"""The events that an application reads from a node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TypeAlias
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A trusted entry.
+
+    Attributes:
+        author: The name of the member that signed it.
+        log_id: Its log, 16 bytes. A member starts a new log each time that its node is opened.
+        seq: Its position in that log, from 1.
+        id: Its SHA-256 hash, which also covers all earlier entries of the log.
+        time_ms: The author's clock, in Unix milliseconds. Nothing checks it.
+        kind: A number in `APPLICATION_KINDS`.
+        body: The application's data.
+    """
+
+    author: str
+    log_id: bytes
+    seq: int
+    id: bytes
+    time_ms: int
+    kind: int
+    body: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Retraction:
+    """Entries that were delivered are no longer trusted. Any that regain trust are delivered again.
+
+    Attributes:
+        author: The name of the member that signed them.
+        log_id: Their log.
+        from_seq: The first entry to forget. All later entries of the log go with it.
+    """
+
+    author: str
+    log_id: bytes
+    from_seq: int
+
+    def covers(self, entry: Entry) -> bool:
+        """Return True if `entry`, which was delivered before this event, is retracted."""
+        return entry.log_id == self.log_id and entry.seq >= self.from_seq
+
+
+@dataclass(frozen=True, slots=True)
+class Fork:
+    """A member's key signed two different entries for one position, or vouched for a bad signature.
+
+    A restart or a restored backup never causes this, so the key has probably been copied. The member's other logs stay
+    trusted until it is revoked.
+
+    Attributes:
+        author: The name of the member.
+        log_id: The affected log.
+        seq: Its first untrusted position. The event is repeated if an earlier fork is found.
+    """
+
+    author: str
+    log_id: bytes
+    seq: int
+
+
+@dataclass(frozen=True, slots=True)
+class Revocation:
+    """The authority has revoked a member. The event is repeated if it revokes that member again.
+
+    Attributes:
+        serial: The serial number of the member's certificate.
+        author: The member's name, or None if this node has none of its logs.
+    """
+
+    serial: int
+    author: str | None
+
+
+Event: TypeAlias = Entry | Retraction | Fork | Revocation

@@ -1,0 +1,280 @@
+"""A member's open node: appending, reading and links to peers."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import APPLICATION_KINDS
+from mesh.core.tables import Tables
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.node.cursor import Cursor
+from mesh.node.directories import require_marker
+from mesh.node.events import Entry, Event
+from mesh.node.feed import Feed, public_entry
+from mesh.node.index import APPLICATION_LANE, CHECKPOINT_FORMAT, LogIndex
+from mesh.replication import events
+from mesh.shell.devices import host_notices
+from mesh.shell.devices.host import Host, open_host
+from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.storage.device_files import DeviceFiles
+from mesh.shell.storage.own_logs import AppendResult, LogWriter
+from mesh.shell.system.lock import lock_directory
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+
+_LOGGER: Final = logging.getLogger("mesh.node")
+_ZONE: Final = "mesh"
+_ALL_INTERFACES: Final = "0.0.0.0"
+_PORT_MAX: Final = 65_535
+_QUOTA_SHARE_MAX: Final = 0.99
+"""Appending stops here, before peers would refuse the entries."""
+_POLL_S: Final = 0.1
+
+
+class IndexHost(Host):
+    """A host whose application is a :class:`LogIndex`."""
+
+    def __init__(self, identity: Identity, files: DeviceFiles) -> None:
+        self.index = LogIndex(Tables(files.checkpoint))
+        super().__init__(
+            identity,
+            self.index,
+            own=files.own,
+            own_reader=files.own_reader,
+            replica=files.replica,
+            checkpoint=files.checkpoint,
+            zone=_ZONE,
+            runtime=SYSTEM_RUNTIME,
+        )
+        self.on_notice = _log_notice
+
+    def _apply_effect(self, effect: events.Effect) -> None:
+        super()._apply_effect(effect)
+        if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
+            self.index.touch(effect.log_id)
+
+
+def _log_notice(notice: host_notices.HostNotice) -> None:
+    match notice:
+        case host_notices.PeerConnected(peer):
+            _LOGGER.info("connected to %s", peer.name)
+        case host_notices.PeerDisconnected(peer, reason):
+            _LOGGER.info("disconnected from %s: %s", peer.name, reason)
+        case host_notices.OperatorNote(text):
+            _LOGGER.warning("%s", text)
+        case _:
+            pass
+
+
+class Node:
+    """A member's running node; create it with :func:`open_node`.
+
+    Use it from the trio thread. Once its block has ended, its methods raise `trio.ClosedResourceError`.
+    """
+
+    def __init__(self, host: IndexHost, port: int) -> None:
+        self._host, self._port = host, port
+        self._is_closed = False
+        self._waiting = trio.lowlevel.ParkingLot()
+        host.index.on_change = self._wake_followers
+
+    @property
+    def name(self) -> str:
+        """The name under which the member was enrolled."""
+        return self._host.certificate.name
+
+    @property
+    def port(self) -> int:
+        """The TCP port on which the node listens."""
+        return self._port
+
+    @property
+    def peers(self) -> list[str]:
+        """The sorted names of the members that are connected directly."""
+        return sorted(peer.name for peer in self._host.node.links.values())
+
+    async def append(self, kind: int, body: bytes) -> Entry:
+        """Sign an entry, and store it so that it survives a power cut. Peers receive it only after that.
+
+        This never waits for the network. If it is cancelled, the entry was either not signed or is stored.
+
+        Args:
+            kind: A number in `APPLICATION_KINDS`, whose meaning the application defines.
+            body: At most 32 KiB.
+
+        Returns:
+            The entry, which :meth:`read` and :meth:`follow` deliver too.
+
+        Raises:
+            TypeError: `kind` is not an int, or `body` is not bytes.
+            ValueError: `kind` is out of range, or `body` is too long.
+            LocalError: The member is known to be revoked, or has used up its quota. Nothing was written.
+            StorageError: The disk failed. Close the node; reading after a restart shows whether the entry was stored.
+        """
+        host = self._open_host()
+        _check_entry(kind, body)
+        if host.certificate.serial in host.node.revocations:
+            raise LocalError(f"{self.name} was revoked, so no peer would trust the entry; enrol a new member")
+        if (usage := host.usage(APPLICATION_LANE)).share >= _QUOTA_SHARE_MAX:
+            raise LocalError(
+                f"{self.name} has used up its quota, with {usage.size_bytes:,} bytes in {len(usage.used_logs)} logs; "
+                "enrol a new member"
+            )
+
+        def write(writer: LogWriter) -> AppendResult:
+            if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in host.node.untrusted_from:
+                writer.finish(APPLICATION_LANE)
+            return writer.append(APPLICATION_LANE, int(kind), body)
+
+        return public_entry(self.name, decode_entry((await host.with_pen(write)).run.entries[-1]))
+
+    def read(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
+        """Iterate over the events after `cursor`, and stop when none is left.
+
+        The entries of one log come in order. Different logs have no defined order, even if they have one author.
+
+        Args:
+            cursor: Advanced with each event, before the loop's body runs. The default starts at the beginning.
+
+        Returns:
+            An asynchronous iterator. It needs no closing, and a cancelled step loses no event.
+
+        Raises:
+            StorageError: While iterating, if a store cannot be read.
+        """
+        return _Events(self, cursor or Cursor(), waits=False)
+
+    def follow(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
+        """Like :meth:`read`, but wait for further events instead of stopping."""
+        return _Events(self, cursor or Cursor(), waits=True)
+
+    async def wait_replicated(self) -> None:
+        """Wait until a directly connected peer has confirmed that all of this member's entries are on its disk.
+
+        Without a peer this waits forever, so set a timeout. Forked logs are not awaited.
+        """
+        await trio.lowlevel.checkpoint()
+        while any(  # noqa: ASYNC110 - the state machine has no effect for an acknowledgement
+            log.kept_by_one < log.head_seq and log.log_id not in self._host.node.untrusted_from
+            for log in self._open_host().node.own_replicas()
+        ):
+            await trio.sleep(_POLL_S)
+
+    def _open_host(self) -> IndexHost:
+        if self._is_closed:
+            raise trio.ClosedResourceError(f"the node of {self.name} is closed")
+        return self._host
+
+    def _wake_followers(self) -> None:
+        self._waiting.unpark_all()
+
+    def _close(self) -> None:
+        self._is_closed = True
+        self._wake_followers()
+
+
+def host_of(node: Node) -> IndexHost:
+    """Return the host of an open node, for the rest of this package."""
+    return node._open_host()  # noqa: SLF001
+
+
+class _Events(AsyncIterator[Event]):
+    """A class rather than a generator, which would have to be closed and would end at the first cancellation."""
+
+    def __init__(self, node: Node, cursor: Cursor, *, waits: bool) -> None:
+        host = host_of(node)
+        self._node, self._feed, self._waits = node, Feed(host, host.index, cursor), waits
+
+    async def __anext__(self) -> Event:
+        await trio.lowlevel.checkpoint()
+        while True:
+            host_of(self._node)
+            if (event := await self._feed.next_event()) is not None:
+                return event
+            if not self._waits:
+                raise StopAsyncIteration
+            await self._node._waiting.park()  # noqa: SLF001
+
+
+def _check_entry(kind: object, body: object) -> None:
+    if not isinstance(kind, int) or not isinstance(body, bytes):
+        raise TypeError(f"kind must be an int and body bytes, not {type(kind).__name__} and {type(body).__name__}")
+    if kind not in APPLICATION_KINDS:
+        raise ValueError(f"kind must be from {APPLICATION_KINDS[0]} to {APPLICATION_KINDS[-1]}, not {kind}")
+    if len(body) > ENTRY_BODY_BYTES_MAX:
+        raise ValueError(f"body has {len(body):,} bytes, and the limit is {ENTRY_BODY_BYTES_MAX:,}")
+
+
+def _endpoint(address: object, *, lowest_port: int) -> Endpoint:
+    match address:
+        case (str(host), int(port)) if host and lowest_port <= port <= _PORT_MAX:
+            return Endpoint(host, port)
+        case _:
+            raise ValueError(f"{address!r} is not a host name with a port from {lowest_port} to {_PORT_MAX}")
+
+
+@asynccontextmanager
+async def open_node(
+    directory: str | PathLike[str],
+    *,
+    host: str = _ALL_INTERFACES,
+    port: int = 0,
+    peers: Iterable[tuple[str, int]] = (),
+    discover: bool = False,
+) -> AsyncIterator[Node]:
+    """Run a member's node for the duration of the block. Links and their problems are logged to ``mesh.node``.
+
+    Args:
+        directory: A directory that `Authority.enrol` created. The node keeps its stores there, and locks it.
+        host: The address to listen on. The default is every interface.
+        port: The TCP port to listen on. The default is any free one; see `Node.port`.
+        peers: Hosts and ports to connect to, and to reconnect to after a failure. One end of a link is enough.
+        discover: Also announce the node by mDNS on the interfaces of `host`, and connect to the members found.
+
+    Yields:
+        The node, once its stored entries are readable. It does not wait for peers.
+
+    Raises:
+        ValueError: An address is malformed.
+        LocalError: The directory is not a member's or is in use, or the address cannot be listened on.
+        StorageError: A store is damaged. If the disk fails while replicating, the block is cancelled, and the error
+            arrives in an `ExceptionGroup`.
+    """
+    settings = NetworkSettings(
+        _endpoint((host, port), lowest_port=0),
+        tuple(_endpoint(peer, lowest_port=1) for peer in peers),
+        mdns=discover,
+        interfaces=None if host == _ALL_INTERFACES or not discover else (host,),
+    )
+    path = Path(directory)
+    require_marker(path, "member")
+    identity = load_identity(path)
+    failure: Exception | None = None
+    with lock_directory(path):
+        opened = open_host(
+            identity, partial(IndexHost, identity), program=CHECKPOINT_FORMAT, runtime=SYSTEM_RUNTIME, progress=None
+        )
+        async with opened as running, trio.open_nursery() as nursery:
+            node = None
+            try:
+                network = Network(running, settings, partial(_LOGGER.warning, "%s"))
+                node = Node(running, await nursery.start(network.run))
+                yield node
+            except Exception as error:  # noqa: BLE001 - raised below, where no nursery wraps it in a group
+                failure = error
+            finally:
+                if node is not None:
+                    node._close()  # noqa: SLF001
+                nursery.cancel_scope.cancel()
+    if failure is not None:
+        raise failure
