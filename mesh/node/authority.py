@@ -103,7 +103,7 @@ class Authority:
             name: The member to revoke.
             node: Another member's node, which stores the revocation durably and spreads it.
             keep: The entries that stay trusted, together with all earlier entries of their logs. Entries of other
-                authors are ignored. The default is whatever `node` trusts now, so let it catch up first.
+                authors are ignored. The default is whatever `node` trusts now, so call `Node.wait_synced` first.
 
         Raises:
             LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.

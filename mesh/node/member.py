@@ -57,11 +57,22 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self.on_notice = _log_notice
+        self._synced_links: set[int] = set()
+
+    @property
+    def is_synced(self) -> bool:
+        return bool(self._synced_links) and not self.node.pending_logs
+
+    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
+        self._synced_links.discard(link)
+        return super().link_ended(link, reason, has_failed=has_failed)
 
     def _apply_effect(self, effect: events.Effect) -> None:
         super()._apply_effect(effect)
         if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
             self.index.touch(effect.log_id)
+        elif isinstance(effect, events.InSync):
+            self._synced_links.add(effect.link)
 
 
 def _log_notice(notice: host_notices.HostNotice) -> None:
@@ -168,6 +179,15 @@ class Node:
             log.kept_by_one < log.head_seq and log.log_id not in self._host.node.untrusted_from
             for log in self._open_host().node.own_replicas()
         ):
+            await trio.sleep(_POLL_S)
+
+    async def wait_synced(self) -> None:
+        """Wait until this node has had the same entries as a peer that is still connected, and no download is pending.
+
+        Without a peer this waits forever, so set a timeout.
+        """
+        await trio.lowlevel.checkpoint()
+        while not self._open_host().is_synced:  # noqa: ASYNC110 - the state machine has no effect for a finished download
             await trio.sleep(_POLL_S)
 
     def _open_host(self) -> IndexHost:

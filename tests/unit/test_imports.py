@@ -16,6 +16,7 @@ from typing import Final
 import pytest
 
 from mesh._released_names import MOVED_MODULES
+from tests.support.library import PAYMENT_MODULES
 
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
@@ -146,6 +147,12 @@ ROWS: Final = (
         ("mesh.testing.people.truth",),
         only=(),
         reason="the ground truth about people must not share a mistake with the product's money rules",
+    ),
+    Row(
+        PRODUCT,
+        never=("mesh.node",),
+        except_for=("mesh.node", "mesh.bench"),
+        reason="the library is an application of the host, beside payments",
     ),
     Row(
         ("reader",),
@@ -302,6 +309,40 @@ def test_source_has_no_import_cycle_and_uses_no_alias():
     ]
     assert find_cycle(imports) is None
     assert [pair for pair in imports if pair[1] in MOVED_MODULES] == []
+
+
+REPLICATION: Final = (
+    "mesh.node",
+    "mesh.replication",
+    "mesh.shell.devices.host",
+    "mesh.shell.net",
+    *(f"mesh.shell.storage.{name}" for name in ("checkpoint_file", "loading", "own_logs", "replica", "store")),
+)
+
+
+def reachable_from(roots):
+    """Return each module that `roots` import, directly or not, with its importer. Imports in functions count too."""
+    known = frozenset(SOURCES)
+    importers = dict.fromkeys(module for module in SOURCES if covered(roots, module))
+    pending = list(importers)
+    for module in pending:
+        if path := SOURCES.get(module):
+            imports = imported_by(module, ast.parse(path.read_bytes()), is_package=path.stem == "__init__", known=known)
+            names = {name for _, name in imports} | {module.rpartition(".")[0]}
+            for name in sorted(names - importers.keys() - {""}):
+                importers[name] = module
+                pending.append(name)
+    return importers
+
+
+def test_node_network_and_stores_import_no_payment_code():
+    importers = reachable_from(REPLICATION)
+    assert {module: importer for module, importer in importers.items() if covered(PAYMENT_MODULES, module)} == {}
+    assert all(any(covers(root, module) for module in SOURCES) for root in REPLICATION)
+
+
+def test_payment_code_is_found_behind_other_modules():
+    assert "mesh.core.currency" in reachable_from(("mesh.shell.office.manager",))
 
 
 def test_cycle_between_packages_is_found_although_no_two_modules_import_each_other():
