@@ -9,7 +9,8 @@ import zipfile
 
 import pytest
 
-from tests.programs import TREE
+from tests.programs import TREE, free_tcp_ports
+from tests.support.library import PAYMENT_MODULES, run_script, save_programs
 from tools.version import source_version
 
 pytestmark = pytest.mark.full
@@ -63,6 +64,26 @@ def test_wheel_has_every_file_of_the_packages(built):
     files = {str(path.relative_to(source)) for name in PACKAGES for path in (source / name).rglob("*.*")}
     with zipfile.ZipFile(*built.glob("*.whl")) as wheel:
         assert {name for name in wheel.namelist() if name.startswith(PACKAGES)} == files
+
+
+def test_readme_example_replicates_from_the_wheel_without_payment_modules(built, tmp_path):
+    (installed,) = (built / "prefix").glob("**/*-packages")
+    environment = os.environ | {"PYTHONPATH": str(installed), "PYTHONPROFILEIMPORTTIME": "1"}
+    save_programs("README.md", tmp_path)
+    with run_script(tmp_path, "-c", "import mesh; print(mesh.__path__[0])", env=environment) as location:
+        location.expect(str(installed / "mesh"))
+    output_of(sys.executable, "chat.py", "enrol", "alice", "bob", cwd=tmp_path)
+    first, second = free_tcp_ports(2)
+    with (
+        run_script(tmp_path, "chat.py", "alice", first, second, env=environment) as alice,
+        run_script(tmp_path, "chat.py", "bob", second, first, env=environment) as bob,
+    ):
+        for chat in (alice, bob):
+            chat.expect("alice: Hello from alice")
+            chat.expect("bob: Hello from bob")
+    imported = {line.split()[-1] for line in alice.lines + bob.lines if line.startswith("import time:")}
+    assert "mesh.shell.net.network" in imported
+    assert [name for name in imported if f"{name}.".startswith(tuple(f"{one}." for one in PAYMENT_MODULES))] == []
 
 
 def test_package_installs_every_deployment_file(built):

@@ -1,0 +1,250 @@
+"""The library's promises, with real stores and TLS on loopback."""
+
+import shutil
+from dataclasses import replace
+
+import pytest
+import trio
+
+import mesh.node
+from mesh import limits
+from mesh.core.entry import Position
+from mesh.core.kinds import Kind
+from mesh.errors import LocalError
+from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Fork, Retraction, Revocation, member, open_node
+from mesh.node.index import LogIndex
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from tests.support.library import HOST, PATIENCE_S, forge
+
+KIND = APPLICATION_KINDS[0]
+
+
+@pytest.fixture
+def authority(tmp_path):
+    authority = Authority.create(tmp_path / "authority", "Test")
+    for name in "abc":
+        authority.enrol(tmp_path / name, name)
+    return authority
+
+
+@pytest.fixture
+def start(authority, tmp_path):
+    return lambda name, *peers: open_node(tmp_path / name, host=HOST, peers=[(HOST, peer.port) for peer in peers])
+
+
+async def take(events, count):
+    with trio.fail_after(PATIENCE_S):
+        return [await anext(events) for _ in range(count)]
+
+
+async def read(node, cursor=None):
+    return [event async for event in node.read(cursor)]
+
+
+async def write(node, count):
+    return [await node.append(KIND, b"%d" % number) for number in range(count)]
+
+
+def serial(tmp_path, name):
+    return load_identity(tmp_path / name).certificate.serial
+
+
+def test_every_public_name_is_documented_and_no_payment_kind_is_in_the_reserved_range():
+    assert all(getattr(mesh.node, name).__doc__ for name in mesh.node.__all__)
+    assert max(Kind) < APPLICATION_KINDS[0] and APPLICATION_KINDS[-1] == limits.ENTRY_KIND_MAX
+
+
+async def test_stored_and_live_entries_reach_a_node_two_hops_away(start):
+    async with start("a") as a, start("b", a) as b, start("c", b) as c:
+        stored, events = await write(a, 3), c.follow()
+        assert await take(events, 3) == stored
+        live = await a.append(KIND + 1, b"live")
+        assert await take(events, 1) == [live]
+        assert (live.author, live.seq, live.kind, live.body, b.peers) == ("a", 4, KIND + 1, b"live", ["a", "c"])
+
+
+async def test_saved_cursor_continues_after_a_restart_with_each_entry_once(start):
+    cursor = Cursor()
+    async with start("a") as a:
+        first = await write(a, 3)
+        assert await take(a.read(cursor), 2) == first[:2]
+    async with start("a") as a:
+        second = await write(a, 1)
+        cursor = Cursor(bytes(cursor))
+        assert await read(a, cursor) == [first[2], *second]
+        assert await read(a, cursor) == []
+        assert await read(a) == first + second
+
+
+async def test_cursor_that_is_ahead_of_the_store_waits_for_it(start):
+    cursor = Cursor()
+    async with start("a") as a:
+        await write(a, 3)
+        await read(a, cursor)
+        async with start("b") as b:
+            assert await read(b, cursor) == []
+        later = await write(a, 1)
+        async with start("b", a) as b:
+            assert await take(b.follow(cursor), 1) == later
+
+
+async def test_cancelled_steps_lose_no_event(start):
+    async with start("a") as a:
+        entries, events, seen = await write(a, 3), a.follow(), []
+
+        async def step(scope):
+            seen.append(await anext(events))
+            scope.cancel()
+
+        turns = 0
+        while len(seen) < len(entries):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(step, nursery.cancel_scope)
+                for _ in range(turns := turns + 1):
+                    await trio.lowlevel.checkpoint()
+                nursery.cancel_scope.cancel()
+        assert seen == entries
+
+
+@pytest.mark.full
+async def test_restart_folds_only_the_entries_after_the_checkpoint(start, authority, monkeypatch):
+    monkeypatch.setattr(member, "SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, checkpoint_entries=10))
+    async with start("a") as a, start("b", a) as b:
+        entries = await write(a, 15)
+        await take(b.follow(), 15)
+        await member.host_of(b).checkpoints.wait_until_saved()
+    folded, fold = [], LogIndex.fold
+    monkeypatch.setattr(
+        LogIndex, "fold", lambda index, batch, *rest: folded.extend(batch.ids) or fold(index, batch, *rest)
+    )
+    async with start("b") as b:
+        assert len(folded) < 10
+        assert await read(b) == entries
+        await authority.revoke("a", b, keep=entries[:2])  # This needs the ids in the checkpoint.
+        assert (await read(b))[1:] == entries[:2]
+
+
+async def test_fork_retracts_entries_from_its_position_on_every_node(start, tmp_path):
+    async with start("a") as a, start("b", a) as b:
+        entries, at_a, at_b = await write(a, 4), a.follow(), b.follow()
+        assert await take(at_a, 4) == await take(at_b, 4) == entries
+        await forge(b, tmp_path / "a", entries[2], b"forged", b"forged too")
+        fork, retraction = Fork("a", entries[0].log_id, 3), Retraction("a", entries[0].log_id, 3)
+        assert await take(at_a, 2) == await take(at_b, 2) == [fork, retraction]
+        assert [retraction.covers(entry) for entry in entries] == [False, False, True, True]
+        assert await read(b) == [fork, *entries[:2]]
+        later = await a.append(KIND, b"in a new log")
+        assert await take(at_b, 1) == [later]
+
+
+async def test_revocation_decides_which_entries_of_a_forked_log_count(start, authority, tmp_path):
+    cursor = Cursor()
+    async with start("b") as b:
+        async with start("a", b) as a:
+            entries = await write(a, 4)
+            await take(b.follow(cursor), 4)
+        log_id, revocation = entries[0].log_id, Revocation(serial(tmp_path, "a"), "a")
+        await forge(b, tmp_path / "a", entries[2], b"forged")
+        await take(b.follow(cursor), 2)
+        await authority.revoke("a", b)
+        assert await read(b, cursor) == [revocation]
+        await authority.revoke("a", b, keep=entries)
+        assert await read(b, cursor) == [revocation, *entries[2:]]
+        await authority.revoke("a", b, keep=entries[:1])
+        assert await read(b, cursor) == [revocation, Retraction("a", log_id, 2)]
+        await authority.revoke("a", b, keep=[])
+        assert await read(b, cursor) == [revocation, Retraction("a", log_id, 1)]
+    async with start("b") as b:
+        assert await read(b, Cursor(bytes(cursor))) == []
+        assert await read(b) == [revocation, Fork("a", log_id, 3)]
+
+
+async def test_entries_that_a_revoked_member_wrote_while_disconnected_are_retracted(start, authority, tmp_path):
+    async with start("a") as a, start("c", a) as c:
+        kept, events = await write(a, 2), c.follow()
+        async with start("b", a) as b:
+            await take(b.follow(), 2)
+        late = await write(a, 1)
+        assert await take(events, 3) == kept + late
+        async with start("b") as b:
+            await authority.revoke("a", b)
+        async with start("b", c) as b:
+            assert await take(events, 2) == [Revocation(serial(tmp_path, "a"), "a"), Retraction("a", late[0].log_id, 3)]
+            assert "a" not in c.peers
+            assert [event for event in await read(b) if isinstance(event, Entry)] == kept
+
+
+async def test_cursor_from_a_branch_that_the_node_does_not_have_is_rewound(start):
+    cursor = Cursor()
+    async with start("a") as a:
+        entries = await write(a, 3)
+        await read(a, cursor)
+        cursor.positions[entries[0].log_id] = Position(2, bytes(range(32)))
+        assert await read(a, cursor) == [Retraction("a", entries[0].log_id, 1), *entries]
+
+
+@pytest.mark.full
+async def test_replicated_entries_return_to_a_member_that_was_restored(start, tmp_path):
+    shutil.copytree(tmp_path / "a", tmp_path / "backup")
+    async with start("b") as b:
+        with trio.fail_after(PATIENCE_S):
+            async with start("a", b) as a:
+                entries = await write(a, 2)
+                await a.wait_replicated()
+            async with start("backup", b) as a:
+                await a.wait_synced()
+                assert await read(a) == entries
+                later = await write(a, 1)
+                assert await take(b.follow(), 3) == entries + later
+
+
+@pytest.mark.parametrize(
+    ("kind", "body", "error"),
+    [(Kind.REVOCATION, b"", ValueError), (2**16, b"", ValueError), (KIND, "text", TypeError), (1000.0, b"", TypeError)],
+)
+async def test_invalid_entry_is_refused_with_an_ordinary_exception(start, kind, body, error):
+    with pytest.raises(error, match="kind"):
+        async with start("a") as a:
+            await a.append(kind, body)
+
+
+async def test_append_stops_at_the_size_limit_the_quota_and_the_end_of_the_block(start, monkeypatch):
+    monkeypatch.setattr(limits, "QUOTA_MONEY_BYTES_MAX", limits.ENTRY_BODY_BYTES_MAX)
+    async with start("a") as a:
+        with pytest.raises(ValueError, match="32,768"):
+            await a.append(KIND, bytes(limits.ENTRY_BODY_BYTES_MAX + 1))
+        entry = await a.append(KIND, bytes(limits.ENTRY_BODY_BYTES_MAX))
+        with pytest.raises(LocalError, match="quota"):
+            await a.append(KIND, b"")
+        assert await read(a) == [entry]
+        events = a.follow()
+    for call in (lambda: a.append(KIND, b""), events.__anext__):
+        with pytest.raises(trio.ClosedResourceError):
+            await call()
+
+
+@pytest.mark.parametrize("damage", [lambda saved: saved[:-1], lambda saved: b"\x85" + saved[1:], lambda _: bytes(4)])
+def test_damaged_cursor_is_refused(damage):
+    with pytest.raises(LocalError, match="cursor is damaged"):
+        Cursor(damage(bytes(Cursor())))
+
+
+async def test_mistakes_in_set_up_name_their_cause(start, authority, tmp_path):
+    with pytest.raises(LocalError, match="'a' is already enrolled"):
+        authority.enrol(tmp_path / "d", "A")
+    assert not (tmp_path / "d").exists()
+    with pytest.raises(LocalError, match=r"not the directory of a mesh\.node authority"):
+        Authority(tmp_path / "a")
+    other = Authority.create(tmp_path / "other", "Other")
+    async with start("a") as a:
+        for revoker, name, cause in (other, "b", "another mesh"), (authority, "d", "no member"), (authority, "a", "a;"):
+            with pytest.raises(LocalError, match=cause):
+                await revoker.revoke(name, a)
+        for name, port, cause in ("a", 0, "in use by process"), ("b", a.port, "in use"), ("d", 0, "does not exist"):
+            with pytest.raises(LocalError, match=cause):
+                async with open_node(tmp_path / name, host=HOST, port=port):
+                    pass
+        with pytest.raises(ValueError, match="not a host name with a port"):
+            async with open_node(tmp_path / "b", host=HOST, peers=[f"{HOST}:{a.port}"]):
+                pass
