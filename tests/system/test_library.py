@@ -9,9 +9,9 @@ import trio
 
 from mesh.core.kinds import Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.node.member import host_of
 from mesh.node import APPLICATION_KINDS, Authority, Entry, open_node
 from mesh.node.index import CHECKPOINT_FORMAT
+from mesh.node.member import host_of
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.programs import eventually, free_tcp_ports

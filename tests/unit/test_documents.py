@@ -60,8 +60,8 @@ def test_every_public_module_exists():
     rows = re.findall(
         r"^\| `((?:mesh|reader|gateway)[\w.]*)` \|(.+)", (TREE / "docs/API.md").read_text("utf-8"), re.MULTILINE
     )
-    modules = [
-        f"{package.replace('.', '/')}/{name}.py" for package, names in rows for name in re.findall(r"\w+", names)
-    ]
+    modules = [f"{package.replace('.', '/')}/{name}" for package, names in rows for name in re.findall(r"\w+", names)]
     assert modules
-    assert [module for module in modules if not (TREE / module).exists()] == []
+    assert [
+        module for module in modules if not any((TREE / f"{module}{end}").exists() for end in (".py", "/__init__.py"))
+    ] == []
