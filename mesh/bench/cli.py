@@ -173,8 +173,8 @@ def settle(entries: int, upload_entries: int | None, address: str | None, venues
 def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...], *, as_json: bool) -> None:
     """Measure the real programs on a whole festival's logs, at a tenth of its size and at full size.
 
-    Covers restarts, a spare reader, phones, storage, reports, replication and taps. The default size needs about 20
-    minutes and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
+    Covers restarts, live sales, a spare reader, phones, storage, reports, replication and taps. The default size needs
+    about 30 minutes and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
     """
     # Imported lazily: only this command needs both the reader and the gateway.
     from mesh.bench.festival.run import measure_festival  # noqa: PLC0415

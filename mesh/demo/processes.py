@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -140,6 +141,7 @@ class ProcessGroup:
     running: list[ChildProcess] = field(default_factory=list)
     history: list[OutputLine] = field(default_factory=list)
     """The combined output of all processes, including those that have exited."""
+    cwd: Path | None = None
 
     def _on_line(self, child: ChildProcess, line: OutputLine) -> None:
         self.history.append(line)
@@ -152,6 +154,7 @@ class ProcessGroup:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
+            cwd=self.cwd,
             env={**os.environ, "no_proxy": "*"},  # The demo stays on this machine.
         )
         child = ChildProcess(name, process, self._on_line)

@@ -5,9 +5,12 @@ import json
 import pytest
 
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.live import require_stored
+from mesh.bench.festival.programs import InvalidMeasurement
 from mesh.bench.festival.run import FestivalBenchmark, prepare_festival
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import LINES, Row, format_table
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.programs import run, run_ok, unwrap
 from tests.system.commands import LOG, SETTLEMENT, TAPMESH
 from tests.system.deployment import ledger_report
@@ -43,6 +46,15 @@ def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
     assert 0 < rows["phone"]["urgent_mb"] <= rows["phone"]["offered_mb"]
     assert all(figure > 0 for figure in rows["reports"].values())
     assert all(figure > 0 for row in ("night", "dashboard", "metrics") for figure in rows[row].values())
+    assert rows["upgrade"]["cpu_s"] > 0
+    live, taps = rows["live"], rows["live-tap"]
+    assert live["sales"] == 180
+    assert live["signature_checks_per_sale"] > 1
+    assert 0 < live["peak_relay_p50_ms"] <= live["peak_relay_p99_ms"]
+    assert live["written_kb_per_sale"] is None, "so few sales do not fill a write-ahead log"
+    for load in ("quiet", "peak"):
+        assert 0 < taps[f"{load}_p50_ms"] <= taps[f"{load}_p99_ms"]
+        assert taps[f"{load}_p99_9_ms"] is None, "so few taps have no 99.9th percentile"
     assert list(tmp_path.iterdir()) == [stores.path]
 
     bar = stores.device(DeviceName.BAR)
@@ -69,6 +81,12 @@ def test_command_reuses_kept_stores_and_refuses_incomplete_ones(tmp_path):
     result = run(TAPMESH, *command)
     assert result.returncode != 0
     assert f"{kept.path} is not a complete festival" in unwrap(result.stderr)
+
+
+def test_live_measurement_is_invalid_if_an_entry_was_not_stored(tmp_path):
+    BatchStore(tmp_path / REPLICA_FILE, Durability.PROCESS).close()
+    with pytest.raises(InvalidMeasurement, match="did not store 3 of the entries"):
+        require_stored(tmp_path, {bytes(16): 2})
 
 
 def test_figure_that_was_not_observed_is_not_shown_as_a_number():

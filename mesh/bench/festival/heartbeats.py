@@ -29,10 +29,11 @@ class Heartbeats:
         now_s = self._journal.time_ms / 1000
         while self._due[0][0] <= now_s:
             index = self._due[0][1]
-            self._write(index, self._schedules[index].advance(len(self._devices), now_s))
+            self.write(index, self._schedules[index].advance(len(self._devices), now_s))
             heapq.heapreplace(self._due, (self._schedules[index].due_s, index))
 
-    def _write(self, index: int, next_s: int) -> None:
+    def write(self, index: int, next_s: int) -> None:
+        """Write a heartbeat of the device at `index`, which promises the next one within `next_s`."""
         device, others = self._devices[index], (*self._devices[index + 1 :], *self._devices[:index])
         heartbeat = Heartbeat(
             next_s,

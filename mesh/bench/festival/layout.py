@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY
 
 REFERENCE_SALES: Final = 400_000
 REFERENCE_READERS: Final = 200
@@ -120,3 +121,9 @@ class FestivalDirectory:
         for name in devices:
             shutil.copytree(self.device(name), copy.device(name))
         return copy
+
+    def copy_keys_to(self, copy: FestivalDirectory, *devices: DeviceName) -> None:
+        """Add the authority, and these devices without their stores, to a copy."""
+        shutil.copytree(self.office / AUTHORITY_DIRECTORY, copy.office / AUTHORITY_DIRECTORY)
+        for name in devices:
+            shutil.copytree(self.device(name), copy.device(name), ignore=shutil.ignore_patterns("*.db*"))

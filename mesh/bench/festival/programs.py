@@ -23,6 +23,7 @@ from reader.chips.emulator import NO_WAITING, Emulator
 TIMEOUT_S: Final = 1800.0
 """Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
 ANY_PORT: Final = f"{LOOPBACK}:0"
+_STATUS_INTERVAL_S: Final = 1.0
 _ORDER: Final = "sale 1.00"
 _MEASURING_PARENT: Final = f"""
 import resource, subprocess, sys
@@ -75,6 +76,15 @@ class Program:
 
     def latest(self, name: str) -> dict[str, Any] | None:
         return next((line.fields for line in reversed(self.child.output) if line.event == name), None)
+
+    async def until_verified(self) -> Usage:
+        """Wait until every stored entry's signature is verified."""
+        with trio.fail_after(TIMEOUT_S):
+            while True:
+                since = await self.child.send_line("status")
+                if not (await self.until(event("status"), "its status", since=since))["unverified"]:
+                    return self.usage()
+                await trio.sleep(_STATUS_INTERVAL_S)
 
     async def quit(self) -> None:
         await self.child.send_line("quit")
@@ -153,10 +163,10 @@ class Programs:
 
 
 @asynccontextmanager
-async def open_programs(directory: FestivalDirectory) -> AsyncIterator[Programs]:
-    """Stop every program at the end of the block."""
+async def open_programs(directory: FestivalDirectory, source: Path | None = None) -> AsyncIterator[Programs]:
+    """Stop every program at the end of the block. Packages in `source` take precedence over the installed ones."""
     async with trio.open_nursery() as nursery:
-        group = ProcessGroup(nursery, lambda child, line: None)
+        group = ProcessGroup(nursery, lambda child, line: None, cwd=source)
         try:
             yield Programs(directory, group)
         finally:

@@ -8,13 +8,15 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, assert_never
+from typing import Any, Final
 
 import trio
 
 from mesh.bench.festival import startup
 from mesh.bench.festival.generator import generate_festival
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.live import measure_live, measure_live_taps
+from mesh.bench.festival.live_traffic import PEAK_SALES_PER_S
 from mesh.bench.festival.metrics import measure_metrics
 from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
@@ -31,6 +33,7 @@ Report = Callable[[str], None]
 
 _WITH_PROGRAMS: Final[dict[Row, tuple[Callable[[FestivalDirectory], Awaitable[Figures]], tuple[DeviceName, ...]]]] = {
     Row.RESTART: (startup.measure_restart, (DeviceName.BAR,)),
+    Row.UPGRADE: (startup.measure_upgrade, (DeviceName.BAR,)),
     Row.GATEWAY: (startup.measure_gateway_start, (DeviceName.GATEWAY, DeviceName.SETTLEMENT)),
     Row.SPARE: (measure_spare, (DeviceName.BAR, DeviceName.SPARE)),
     Row.PHONE: (measure_phone, (DeviceName.BAR,)),
@@ -82,13 +85,18 @@ class FestivalBenchmark:
         return {"sales": self._size.sales, "readers": self._size.readers, "rows": results}
 
     def _measure_row(self, row: Row) -> Figures:
+        if row in _WITH_PROGRAMS:
+            measure, devices = _WITH_PROGRAMS[row]
+            with self._copy(*devices) as copy:
+                return trio.run(measure, copy)
         match row:
             case Row.FIRST_START:
                 return trio.run(startup.measure_first_start, self._stores())
-            case Row.RESTART | Row.GATEWAY | Row.SPARE | Row.PHONE | Row.NIGHT | Row.DASHBOARD | Row.METRICS:
-                measure, devices = _WITH_PROGRAMS[row]
-                with self._copy(*devices) as copy:
-                    return trio.run(measure, copy)
+            case Row.LIVE:
+                with self._copy_with_keys() as copy:
+                    return trio.run(measure_live, copy, self._size)
+            case Row.LIVE_TAP:
+                return self._measure_live_taps()
             case Row.STORAGE:
                 return _measure_storage(self._stores())
             case Row.STOPPED:
@@ -102,7 +110,15 @@ class FestivalBenchmark:
             case Row.TAP:
                 return _measure_tap(self._size, self._report)
             case _:
-                assert_never(row)
+                raise AssertionError(f"no measurement for {row}")
+
+    def _measure_live_taps(self) -> Figures:
+        figures: Figures = {}
+        for name, sales_per_s in (("quiet", 0), ("peak", PEAK_SALES_PER_S)):
+            with self._copy_with_keys() as copy:
+                taps = trio.run(measure_live_taps, copy, self._size, sales_per_s)
+            figures |= {f"{name}_{key}": value for key, value in taps.items()}
+        return figures | {"too_busy": figures["quiet_too_busy"] or figures["peak_too_busy"]}
 
     def _stores(self) -> FestivalDirectory:
         return prepare_festival(self._parent, self._size, self._report)
@@ -113,6 +129,13 @@ class FestivalBenchmark:
         trio.run(startup.ensure_checkpoint, stores, measured)
         with TemporaryDirectory(prefix="copy-", dir=self._parent) as scratch:
             yield stores.copy_to(Path(scratch), measured, *others)
+
+    @contextmanager
+    def _copy_with_keys(self) -> Iterator[FestivalDirectory]:
+        """Copy the bar, and the keys that are needed to continue the festival."""
+        with self._copy(DeviceName.BAR) as copy:
+            self._stores().copy_keys_to(copy, DeviceName.GATEWAY, DeviceName.SETTLEMENT)
+            yield copy
 
 
 def _measure_storage(directory: FestivalDirectory) -> Figures:

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Final
 
 import trio
 
 from mesh.bench.festival.layout import SAMPLE_COUNTS, DeviceName, FestivalDirectory, Sample
-from mesh.bench.festival.programs import TIMEOUT_S, Program, Reader, Usage, open_programs, peer_option
+from mesh.bench.festival.programs import Program, Reader, open_programs, peer_option
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import Figures
 from mesh.demo.processes import event
 from reader.wristbands.authorisation import DeclineReason
-
-_STATUS_INTERVAL_S: Final = 1.0
 
 
 async def measure_spare(directory: FestivalDirectory) -> Figures:
@@ -36,7 +33,7 @@ async def measure_spare(directory: FestivalDirectory) -> Figures:
             await spare.first("in_step")
             figures.update(asdict(spare.usage()), peer_cpu_s=round(peer.usage().cpu_s - peer_before.cpu_s, 2))
         figures["says_behind"] = any(map(event("catch_up", behind=True), spare.child.output))
-        figures["verified_cpu_s"] = (await _until_verified(spare)).cpu_s
+        figures["verified_cpu_s"] = (await spare.until_verified()).cpu_s
         await spare.require_decline(directory.wristband(Sample.STALE, 0), DeclineReason.OLDER_STATE.value)
         await spare.require_sale(directory.wristband(Sample.VALID, 0))
         return figures
@@ -70,12 +67,3 @@ async def _until_stored(program: Program, entries: int) -> int:
     latest = program.latest("held")
     assert latest is not None
     return int(latest["entries"])
-
-
-async def _until_verified(program: Program) -> Usage:
-    with trio.fail_after(TIMEOUT_S):
-        while True:
-            since = await program.child.send_line("status")
-            if not (await program.until(event("status"), "its status", since=since))["unverified"]:
-                return program.usage()
-            await trio.sleep(_STATUS_INTERVAL_S)

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import compileall
+import shutil
 from dataclasses import asdict
+from pathlib import Path
+from typing import Final
 
+import mesh
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, Sample
 from mesh.bench.festival.programs import InvalidMeasurement, open_programs, run_command
 from mesh.bench.festival.stores import append_tail
@@ -11,6 +16,8 @@ from mesh.bench.festival.table import Figures
 from mesh.commands.status import EXIT_NOT_RUNNING
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from reader.wristbands.authorisation import DeclineReason
+
+_UPGRADED_VERSION: Final = "999.0"
 
 
 async def ensure_checkpoint(directory: FestivalDirectory, name: DeviceName) -> None:
@@ -47,6 +54,24 @@ async def measure_restart(directory: FestivalDirectory) -> Figures:
         await reader.require_decline(directory.wristband(Sample.STALE, 0), DeclineReason.OLDER_STATE.value)
         await reader.require_decline(directory.wristband(Sample.DOUBLE_SPENT, 0), DeclineReason.HELD.value)
         await reader.require_sale(directory.wristband(Sample.VALID, 1))
+        return asdict(reader.usage())
+
+
+async def measure_upgrade(directory: FestivalDirectory) -> Figures:
+    """Start the reader from a copy of the source with another version and changed comments, until it has sold."""
+    source = directory.path / "upgrade"
+    package = shutil.copytree(Path(mesh.__file__).parent, source / "mesh")
+    for module in package.glob("*/__init__.py"):
+        module.write_bytes(module.read_bytes() + b"# Changed by the upgrade.\n")
+    (package / "version.py").write_text(f"VERSION = {_UPGRADED_VERSION!r}\n", encoding="ascii")
+    compileall.compile_dir(package, quiet=2)  # An installer does this too.
+    async with open_programs(directory, source) as programs:
+        version = await programs.group.start("version", "--version")
+        await version.expect(lambda line: _UPGRADED_VERSION in line.fields["text"], "it runs the upgraded source")
+        reader = await programs.reader(DeviceName.BAR)
+        await reader.first("ready")
+        await reader.require_decline(directory.wristband(Sample.DOUBLE_SPENT, 0), DeclineReason.HELD.value)
+        await reader.require_sale(directory.wristband(Sample.VALID, 0))
         return asdict(reader.usage())
 
 

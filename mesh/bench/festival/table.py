@@ -14,6 +14,9 @@ class Row(StrEnum):
 
     FIRST_START = "first-start"
     RESTART = "restart"
+    UPGRADE = "upgrade"
+    LIVE = "live"
+    LIVE_TAP = "live-tap"
     GATEWAY = "gateway"
     SPARE = "spare"
     PHONE = "phone"
@@ -36,9 +39,23 @@ class Line(NamedTuple):
     target: str = ""
 
 
+_CORE_SHARES: Final = "{idle_core_percent:.1f}, {average_core_percent:.1f}, {peak_core_percent:.0f} %"
 LINES: Final = (
     Line(Row.FIRST_START, "reader: first start, no checkpoint", "{cpu_s:.1f} CPU s, {peak_mb} MB"),
     Line(Row.RESTART, "reader: kill -9 until it sells", "{cpu_s:.1f} CPU s, {peak_mb} MB", "3 CPU s, 150 MB"),
+    Line(Row.UPGRADE, "reader: upgrade that changes no view", "{cpu_s:.1f} CPU s, {peak_mb} MB", "3 CPU s"),
+    Line(Row.LIVE, "live sale at 100 a second: CPU time", "{cpu_ms_per_sale:.2f} ms"),
+    Line(Row.LIVE, "  in signature checks", "{signature_checks_per_sale:.0f}", "32"),
+    Line(Row.LIVE, "  written to files", "{written_kb_per_sale:.1f} kB", "8 kB"),
+    Line(Row.LIVE, "  relay delay, p50 / p99", "{peak_relay_p50_ms:.0f} / {peak_relay_p99_ms:.0f} ms"),
+    Line(Row.LIVE, "  the same at 3 a second", "{average_relay_p50_ms:.0f} / {average_relay_p99_ms:.0f} ms"),
+    Line(Row.LIVE, "share of a core at 0, 3, 100 sales/s", _CORE_SHARES),
+    Line(Row.LIVE, "  machine too busy for these figures", "{too_busy}", "no"),
+    Line(Row.LIVE_TAP, "our share of a tap, no load: p50 / p99", "{quiet_p50_ms:.1f} / {quiet_p99_ms:.1f} ms"),
+    Line(Row.LIVE_TAP, "  p99.9", "{quiet_p99_9_ms:.1f} ms of {quiet_taps:,} taps"),
+    Line(Row.LIVE_TAP, "  at 100 live sales a second", "{peak_p50_ms:.1f} / {peak_p99_ms:.1f} ms", "p50 3.2 ms"),
+    Line(Row.LIVE_TAP, "  p99.9", "{peak_p99_9_ms:.1f} ms of {peak_taps:,} taps", "21 ms"),
+    Line(Row.LIVE_TAP, "  machine too busy for these figures", "{too_busy}", "no"),
     Line(Row.GATEWAY, "gateway: start until it forwards", "{cpu_s:.1f} CPU s, {peak_mb} MB", "3 CPU s"),
     Line(Row.SPARE, "spare: until it has every entry", "{cpu_s:.1f} CPU s, {peak_mb} MB", "40 CPU s"),
     Line(Row.SPARE, "  until all signatures are verified", "{verified_cpu_s:.1f} CPU s"),
@@ -66,9 +83,9 @@ LINES: Final = (
     Line(Row.METRICS, "tap with the metrics port, p50 / p99", "{without_p50_ms:.1f} / {without_p99_ms:.1f} ms"),
     Line(Row.METRICS, "  scraped twice a second", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "the same"),
     Line(Row.METRICS, "scrape: reader, gateway, service", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"),
-    Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.51 or more"),
-    Line(Row.TAP, "our share of a tap, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "2.5 / 13 ms"),
-    Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "2.5 / 13 ms"),
+    Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.55 or more"),
+    Line(Row.TAP, "our share while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),
+    Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "3.2 / 21 ms"),
 )
 
 

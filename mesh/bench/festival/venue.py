@@ -3,17 +3,29 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from typing import Final
 
 from mesh.bench.festival.authors import Author
 from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, DeviceName, FestivalDirectory
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.shell.devices.device import Device
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.identity.keys import LOG_KEY_FILE, FileKey, load_private_key
+from mesh.shell.identity.keys import (
+    CERTIFICATE_FILE,
+    LOG_KEY_FILE,
+    ROOT_FILE,
+    FileKey,
+    Identity,
+    load_identity,
+    load_private_key,
+    read_device_certificates,
+    write_certificate,
+)
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.venue import accept_response, create_venue, repeat_response
@@ -25,6 +37,7 @@ PRODUCTS: Final = tuple(
     Product(number, f"Drink {number}", "Drinks", 300 + 10 * number, 2000) for number in range(1, 41)
 )
 CUP: Final = Product(len(PRODUCTS) + 1, "Cup", "", 100, 2000)
+_PRICES: Final = Catalogue((*PRODUCTS, CUP)).encode()
 READERS_PER_TILL: Final = 7
 _CONFIG: Final = ConfigFields("Riverside", "EUR", 2, (FAR_ZONE, MAIN_ZONE), 10_000, event=b"", card_id_key=b"")
 _ROLES: Final = {
@@ -50,23 +63,67 @@ class Venue:
 
 async def create_festival_venue(directory: FestivalDirectory, readers: int, rng: Random) -> Venue:
     """Enrol the named devices, and enough others for `readers` bars and tills, not counting the spare."""
-    root = await create_venue(directory.office, "office", _CONFIG)
+    await create_venue(directory.office, "office", _CONFIG)
     authority = open_authority(directory.office / AUTHORITY_DIRECTORY)
     devices = {name: _enrol_with_directory(authority, directory, name) for name in DeviceName}
-    till_count = max(1, readers // READERS_PER_TILL)
-    tills = [_enrol_key(authority, Role.TILL, number, rng) for number in range(till_count)]
-    bars = [_enrol_key(authority, Role.READER, number, rng) for number in range(readers - till_count - 2)]
-    prices = Catalogue((*PRODUCTS, CUP)).encode()
+    tills, bars = _enrol_registers(authority, readers, rng)
     async with open_manager(directory.office) as manager:
-        await manager.append(Lane.CONTROL, Kind.CATALOGUE, prices)
-        config = manager.venue.document()
-        assert config is not None
-        voucher_key = manager.views.card_mac_key(config)
-        assert voucher_key is not None
+        await manager.append(Lane.CONTROL, Kind.CATALOGUE, _PRICES)
+        venue = _describe_venue(manager, devices, bars, tills)
     for name in DeviceName:
         _, response = await repeat_response(directory.office, name)
         accept_response(directory.device(name), response)
-    return Venue(root, config, decode_catalogue(prices).digest, voucher_key, devices, bars, tills)
+    return venue
+
+
+def enrol_new_registers(directory: FestivalDirectory, device: Device, readers: int, rng: Random) -> Venue:
+    """Return an existing festival's venue, as `device` knows it, with a second set of bars and tills."""
+    tills, bars = _enrol_registers(open_authority(directory.office / AUTHORITY_DIRECTORY), readers, rng, "new ")
+    devices = {}
+    for name in (DeviceName.GATEWAY, DeviceName.SETTLEMENT):
+        _, certificate = read_device_certificates(directory.device(name))
+        devices[name] = _load_author(directory.device(name), certificate)
+    return _describe_venue(device, devices, bars, tills)
+
+
+def enrol_peer(directory: FestivalDirectory, name: str, serial: int) -> Identity:
+    """Create a reader that can open links, with a chosen serial number."""
+    authority, path = open_authority(directory.office / AUTHORITY_DIRECTORY), directory.path / name
+    request, roles = make_device(path, name), frozenset({Role.READER})
+    certificate = issue_device(
+        authority.key,
+        authority.root,
+        name=name,
+        link_key=request.link_key,
+        log_key=request.log_key,
+        roles=roles,
+        serial=serial,
+    )
+    write_certificate(path / ROOT_FILE, authority.root.der)
+    write_certificate(path / CERTIFICATE_FILE, certificate.der)
+    return load_identity(path)
+
+
+def _describe_venue(
+    device: Device, devices: dict[DeviceName, Author], bars: list[Author], tills: list[Author]
+) -> Venue:
+    config = device.venue.document()
+    assert config is not None
+    voucher_key = device.views.card_mac_key(config)
+    assert voucher_key is not None
+    return Venue(device.identity.root, config, decode_catalogue(_PRICES).digest, voucher_key, devices, bars, tills)
+
+
+def _enrol_registers(
+    authority: Authority, readers: int, rng: Random, prefix: str = ""
+) -> tuple[list[Author], list[Author]]:
+    """Return the tills and the bars that make up `readers`, together with the two bars that have a directory."""
+    till_count = max(1, readers // READERS_PER_TILL)
+    tills, bars = (
+        [_enrol_key(authority, role, f"{prefix}{role.value} {number + 1}", rng) for number in range(count)]
+        for role, count in ((Role.TILL, till_count), (Role.READER, readers - till_count - 2))
+    )
+    return tills, bars
 
 
 def _enrol_with_directory(authority: Authority, directory: FestivalDirectory, name: DeviceName) -> Author:
@@ -75,15 +132,19 @@ def _enrol_with_directory(authority: Authority, directory: FestivalDirectory, na
     if name is not DeviceName.SETTLEMENT:
         zone = FAR_ZONE if name is DeviceName.FAR_BAR else MAIN_ZONE
         (path / SETTINGS_FILE).write_text(f'zone = "{zone}"\n', encoding="ascii")
+    return _load_author(path, certificate)
+
+
+def _load_author(path: Path, certificate: DeviceCertificate) -> Author:
     return Author(certificate, FileKey(load_private_key(path / LOG_KEY_FILE).private_bytes_raw()))
 
 
-def _enrol_key(authority: Authority, role: Role, number: int, rng: Random) -> Author:
+def _enrol_key(authority: Authority, role: Role, name: str, rng: Random) -> Author:
     key = FileKey(rng.randbytes(32))
     certificate = issue_device(
         authority.key,
         authority.root,
-        name=f"{role.value} {number + 1}",
+        name=name,
         link_key=FileKey(rng.randbytes(32)).public_key,
         log_key=key.public_key,
         roles=frozenset({role}),
