@@ -48,7 +48,7 @@ class Coverage:
 
     def __init__(self, application: Application) -> None:
         tables = application.tables
-        self._retained_kinds = {Kind.FORK_PROOF, Kind.REVOCATION, *application.replayed_kinds}
+        self.retained_kinds = {Kind.FORK_PROOF, Kind.REVOCATION, *application.replayed_kinds}
         self.logs: Table[CoveredLog] = tables.open("covered logs", decode=_decode, encode=_encode)
         self._retained: Table[tuple[bytes, bytes]] = tables.open("retained entries", decode=tuple)
         self._sizes: dict[bytes, int] = {}
@@ -68,7 +68,7 @@ class Coverage:
         self.uncovered += len(batch.ids)
         if genesis.lane is Lane.CONTROL:
             for (*_, kind, _), identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
-                if kind in self._retained_kinds:
+                if kind in self.retained_kinds:
                     self._retained[identifier] = batch.log_id, entry
 
     def size_bytes(self, log_id: bytes) -> int:

@@ -1,67 +1,63 @@
 """``checkpoint.db``: the views' tables on disk (:mod:`mesh.core.tables`). It is a cache, and can always be deleted.
 
-Each row has a checksum, and triggers keep the sum of all checksums in the manifest. Opening reads the whole file, which
-detects a changed, stale or missing row before anything relies on it, and leaves the pages in the system's cache.
+Each row is a block (:mod:`mesh.shell.storage.checkpoint_blocks`) with a checksum, and the manifest has the sum of all
+checksums. Opening reads the whole file, which detects a changed, stale or missing row before anything relies on it, and
+leaves the pages in the system's cache.
 """
 
 from __future__ import annotations
 
-import hashlib
 import threading
-from collections.abc import Collection, Generator, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import suppress
-from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
-from zlib import crc32
 
-import mesh
+from mesh.core.checkpoint_format import CHECKPOINT_FORMAT
 from mesh.core.tables import Tables
 from mesh.errors import StorageError
-from mesh.shell.storage.store_file import Layout, StoreFile
-from mesh.version import VERSION
+from mesh.shell.storage.checkpoint_blocks import (
+    Block,
+    BlockBuilder,
+    BlockHeader,
+    BlockIndex,
+    Change,
+    decode_record,
+    unpack_location,
+)
+from mesh.shell.storage.store_file import Layout, OtherSchemaVersion, StoreFile
 
 CHECKPOINT_FILE: Final = "checkpoint.db"
 
 _LAYOUT: Final = Layout(
     application_id=0x74617063,  # "tapc"
-    version=1,
+    version=2,
     schema="""
 CREATE TABLE manifest (program TEXT NOT NULL, checksum INTEGER NOT NULL);
 INSERT INTO manifest VALUES ('', 0);
-CREATE TABLE item (
-    number INTEGER PRIMARY KEY, name TEXT NOT NULL, key BLOB NOT NULL, checksum INTEGER NOT NULL, value BLOB NOT NULL
+CREATE TABLE block (
+    number INTEGER PRIMARY KEY, checksum INTEGER NOT NULL, name TEXT NOT NULL, directory BLOB NOT NULL,
+    records BLOB NOT NULL
 );
-CREATE TRIGGER inserted AFTER INSERT ON item BEGIN UPDATE manifest SET checksum = checksum + new.checksum; END;
-CREATE TRIGGER deleted AFTER DELETE ON item BEGIN UPDATE manifest SET checksum = checksum - old.checksum; END;
-CREATE TRIGGER updated AFTER UPDATE ON item
-    BEGIN UPDATE manifest SET checksum = checksum + new.checksum - old.checksum; END;
 """,
 )
-_UPSERT: Final = (
-    "INSERT INTO item VALUES {} ON CONFLICT DO UPDATE SET checksum = excluded.checksum, value = excluded.value"
-)
-_ROWS_PER_STEP: Final = 128
-"""Rows per SQL statement. Encoding them takes under a millisecond, and every statement contends for the GIL."""
-_FOLDING_PACKAGES: Final = ("core", "device", "entries", "views")
+_SELECT_BLOCK: Final = "SELECT number, name, directory, records FROM block"
+_CHANGES_PER_STEP: Final = 128
+"""Encoding this many takes under a millisecond."""
+_OTHER_FORMAT: Final = "another version wrote it in a different format"
 
 
 class CheckpointUnusable(StorageError):
     """The checkpoint must be rebuilt from the logs. The message is the reason; no entry is affected."""
 
 
-@cache
-def _program() -> str:
-    """Identify the code that derives the tables. The version alone would miss changes in a source checkout."""
-    digest, root = hashlib.sha256(), Path(mesh.__file__).parent
-    for source in sorted(path for package in _FOLDING_PACKAGES for path in (root / package).rglob("*.py")):
-        digest.update(source.read_bytes())
-    return f"{VERSION} {digest.hexdigest()[:16]}"
-
-
 class CheckpointFile:
-    """The `SavedTables` of one device, empty until :meth:`open` or the first save. Reading is thread-safe."""
+    """The `SavedTables` of one device, empty until :meth:`open` or the first save. Reading is thread-safe.
+
+    `program` names a library application and the format of its own tables. A file is unusable if it was saved with
+    another `program` or another `CHECKPOINT_FORMAT`.
+    """
 
     def __init__(
         self,
@@ -72,18 +68,16 @@ class CheckpointFile:
         read_only: bool = False,
         passive: bool = False,
     ) -> None:
-        """`program` identifies the application and the format of its tables."""
-        self.path, self._program = path, program or _program()
+        self.path = path
+        self._program = CHECKPOINT_FORMAT if program is None else f"{CHECKPOINT_FORMAT} {program}"
         self._vfs, self._read_only, self._passive = vfs, read_only, passive
         self._writer: StoreFile | None = None
         self._reader: StoreFile | None = None
         self._reading = threading.Lock()
-        self._rows: dict[str, dict[bytes, int]] = {}
-        """Row numbers by table and key. They replace an index, which could be damaged unnoticed."""
-        self._unpublished: dict[tuple[str, bytes], int] = {}
-        """The numbers of new rows that a save has written, or tried to."""
-        self._deleted: list[tuple[str, bytes]] = []
-        self._last_row = 0
+        self._index = BlockIndex()
+        self._appended: list[BlockHeader] = []
+        self._deleted: list[int] = []
+        """The blocks that the last save appended and deleted, until it is published."""
 
     def open(self) -> bool:
         """Verify the file, or raise :class:`CheckpointUnusable`. Return False if there is none.
@@ -102,28 +96,34 @@ class CheckpointFile:
             if manifest == [("", 0)]:  # The first save was interrupted.
                 return False
             is_current = len(manifest) == 1 and manifest[0][0] == self._program
-            is_intact = is_current and self._read_rows(reader) == manifest[0][1]
+            is_intact = is_current and self._index_blocks(reader) == manifest[0][1]
+        except OtherSchemaVersion as error:
+            raise CheckpointUnusable(_OTHER_FORMAT) from error
         except (StorageError, TypeError, ValueError, AttributeError) as error:  # Damage can change a column's type.
             raise CheckpointUnusable("it is damaged") from error
         if not is_intact:
-            raise CheckpointUnusable("it is damaged" if is_current else "another version of tapmesh wrote it")
+            raise CheckpointUnusable("it is damaged" if is_current else _OTHER_FORMAT)
         return True
 
-    def _read_rows(self, reader: StoreFile) -> int:
-        """Collect the row numbers, and return the sum of the rows' checksums."""
-        reader.check()  # A scan does not use the b-tree's inner keys, but lookups do.
+    def _index_blocks(self, reader: StoreFile) -> int:
+        """Build the index, and return the sum of the blocks' checksums."""
+        reader.check()  # A scan does not use the b-tree's inner keys or the free list, but lookups and saves do.
         total = 0
-        rows: Iterator[Any] = reader.read("SELECT number, name, key, checksum, value FROM item")
-        for number, name, key, checksum, value in rows:
-            if checksum != _checksum(number, name, key, value):
-                raise ValueError(f"row {number} has a wrong checksum")
-            self._rows.setdefault(name, {})[key] = self._last_row = number
+        rows: Iterator[Any] = reader.read(
+            "SELECT checksum, number, name, directory, records FROM block ORDER BY number"
+        )
+        for checksum, *columns in rows:
+            block = Block(*columns)
+            if checksum != block.checksum():
+                raise ValueError(f"block {block.number} has a wrong checksum")
+            self._index.add(block.header(checksum))
             total += checksum
         return total
 
     def _open_writer(self) -> StoreFile:
         if self._writer is None:
             self._writer = StoreFile(self.path, "FULL", vfs=self._vfs, layout=_LAYOUT)
+            self._writer.db.execute("PRAGMA secure_delete=OFF")  # Some builds of SQLite would zero each freed page.
         return self._writer
 
     def _open_reader(self) -> StoreFile:
@@ -134,31 +134,35 @@ class CheckpointFile:
         return self._reader
 
     def keys(self, table: str) -> Collection[bytes]:
-        return self._rows.get(table, ())
+        return self._index.values.get(table, ())
 
     def read(self, table: str, key: bytes) -> bytes:
         """Return a saved value. If it cannot be read, delete the file and raise :class:`CheckpointUnusable`."""
-        number = self._rows[table][key]
+        number, offset, size = unpack_location(self._index.values[table][key])
+        sql = "SELECT substr(records, ?, ?) FROM block WHERE number = ?"
         with self._reading, suppress(StorageError):
-            rows = self._open_reader().read("SELECT checksum, value FROM item WHERE number = ?", (number,))
-            for checksum, value in list(rows):
-                if isinstance(value, bytes) and checksum == _checksum(number, table, key, value):
+            for (record,) in list(self._open_reader().read(sql, (offset + 1, size, number))):
+                if isinstance(record, bytes) and (value := decode_record(key, record)):
                     return value
         raise self._unreadable()
 
     def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
-        """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe.
-
-        Checksums are not verified again, so this is for a process that has just opened the file.
-        """
+        """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe."""
         count = 0
         with suppress(StorageError):
-            rows: Iterator[Any] = self._open_reader().read("SELECT key, value FROM item WHERE name = ?", (table,))
-            for row in rows:
-                count += 1
-                yield row
+            for _, key, value in self._live_records(self._open_reader(), "name", table):
+                if value is not None:
+                    count += 1
+                    yield key, value
         if count != len(self.keys(table)):
             raise self._unreadable()
+
+    def _live_records(self, file: StoreFile, column: str, value: object) -> Iterator[Change]:
+        rows: Iterator[Any] = file.read(f"{_SELECT_BLOCK} WHERE {column} = ?", (value,))
+        for block in map(Block._make, rows):
+            if not self._index.is_intact(block):
+                raise self._unreadable()
+            yield from self._index.live_records(block)
 
     def _unreadable(self) -> CheckpointUnusable:
         self._delete_files()
@@ -166,50 +170,63 @@ class CheckpointFile:
             f"{self.path} became unreadable. It is only a cache, and no sale is affected: the next start rebuilds it"
         )
 
-    def save(self, changes: Iterator[tuple[str, bytes, bytes | None]]) -> Generator[bool]:
+    def save(self, changes: Iterator[Change]) -> Generator[bool]:
         """Write `changes` in one transaction, yielding True between short steps. Call :meth:`publish` afterwards.
 
         After a `StorageError`, the next save must repeat these changes.
         """
-        self._deleted = []
+        # The blocks that this save replaces are read until it is published, so it is the next one that deletes them.
+        self._appended, self._deleted = [], self._index.dead_blocks()
+        builder = BlockBuilder(self._index.last_number)
         try:
             writer = self._open_writer()
             with writer.transaction():
-                if not self._rows:  # A discarded file may have survived its deletion.
-                    writer.db.execute("DELETE FROM item; UPDATE manifest SET checksum = 0")
-                elif list(writer.read("SELECT program FROM manifest")) != [(self._program,)]:
-                    raise StorageError("the file was deleted while in use")
-                while step := list(islice(changes, _ROWS_PER_STEP)):
-                    self._write(writer, step)
+                yield from self._delete_unused_blocks(writer)
+                records = self._with_compaction(writer, changes)
+                while step := list(islice(records, _CHANGES_PER_STEP)):
+                    self._append(writer, builder.add(step))
                     yield True
-                writer.db.execute("UPDATE manifest SET program = ?", (self._program,))
+                self._append(writer, builder.finish())
+                checksum = self._index.live_checksum() + sum(header.checksum for header in self._appended)
+                writer.db.execute("UPDATE manifest SET program = ?, checksum = ?", (self._program, checksum))
             with self._reading:
                 self._open_reader()  # Now, so that reading survives a deletion of the file.
         except BaseException:
             self._close_writer()
             raise
 
-    def _write(self, writer: StoreFile, changes: list[tuple[str, bytes, bytes | None]]) -> None:
-        values: list[Any] = []
+    def _delete_unused_blocks(self, writer: StoreFile) -> Iterator[bool]:
+        last_number = self._index.last_number
+        if last_number and list(writer.read("SELECT program FROM manifest")) != [(self._program,)]:
+            raise StorageError("the file was deleted while in use")
+        # A failed save may have been committed after all, and a discarded file may have survived its deletion.
+        writer.db.execute("DELETE FROM block WHERE number > ?", (last_number,))
+        for number in self._deleted:
+            writer.db.execute("DELETE FROM block WHERE number = ?", (number,))
+            yield True
+
+    def _with_compaction(self, writer: StoreFile, changes: Iterator[Change]) -> Iterator[Change]:
+        """Yield `changes`, and then the records of sparse blocks that are still live."""
+        changed: dict[tuple[str, bytes], int] = {}
         for table, key, value in changes:
-            number = self._rows.get(table, {}).get(key) or self._unpublished.get((table, key))
-            if number is None:
-                number = self._unpublished[table, key] = self._last_row = self._last_row + 1
-            if value is None:
-                writer.db.execute("DELETE FROM item WHERE number = ?", (number,))
-                self._deleted.append((table, key))
-            else:
-                values += (number, table, key, _checksum(number, table, key, value), value)
-        if values:
-            writer.db.execute(_UPSERT.format(", ".join(["(?, ?, ?, ?, ?)"] * (len(values) // 5))), values)
+            changed[table, key] = len(value or b"")
+            yield table, key, value
+        for number in self._index.blocks_to_compact(sum(changed.values())):
+            yield from [live for live in self._live_records(writer, "number", number) if live[:2] not in changed]
+
+    def _append(self, writer: StoreFile, blocks: Iterable[Block]) -> None:
+        for block in blocks:
+            header = block.header(block.checksum())
+            sql = "INSERT INTO block (checksum, number, name, directory, records) VALUES (?, ?, ?, ?, ?)"
+            writer.db.execute(sql, (header.checksum, *block))
+            self._appended.append(header)
 
     def publish(self) -> None:
-        """Make the keys of a completed save visible to :meth:`keys` and :meth:`read`."""
-        for (table, key), number in self._unpublished.items():
-            self._rows.setdefault(table, {})[key] = number
-        for table, key in self._deleted:
-            del self._rows[table][key]
-        self._unpublished, self._deleted = {}, []
+        """Make the changes of a completed save visible to :meth:`keys` and :meth:`read`."""
+        self._index.remove(self._deleted)
+        for header in self._appended:
+            self._index.add(header)
+        self._appended, self._deleted = [], []
 
     def save_now(self, tables: Tables) -> None:
         """Save the changes of `tables` in the calling thread, and release them from memory."""
@@ -222,7 +239,7 @@ class CheckpointFile:
         """Become empty. Unless read-only, also delete the file."""
         self.close()
         self._delete_files()
-        self._rows, self._unpublished, self._last_row = {}, {}, 0
+        self._index = BlockIndex()
 
     def _delete_files(self) -> None:
         for suffix in () if self._read_only else ("-wal", "-shm", ""):
@@ -241,7 +258,3 @@ class CheckpointFile:
             with suppress(StorageError):
                 reader.close()
         self._close_writer()
-
-
-def _checksum(number: int, table: str, key: bytes, value: bytes) -> int:
-    return crc32(value, crc32(table.encode() + key, number))

@@ -62,6 +62,10 @@ class StoreDamaged(StorageError):
     """The file is corrupt or is not a tapmesh store."""
 
 
+class OtherSchemaVersion(StoreDamaged):
+    """The file was written by a version with another schema."""
+
+
 @contextmanager
 def _translate_open_errors(path: Path) -> Iterator[None]:
     """Distinguish a corrupt file from an unusable disk, which need different remedies."""
@@ -151,7 +155,7 @@ class StoreFile:
         if application != (self._layout.application_id,):
             raise StoreDamaged(f"{self.path} is not a tapmesh store; the file was not modified")
         if version != self._layout.version:
-            raise StoreDamaged(
+            raise OtherSchemaVersion(
                 f"{self.path} has schema version {version}, but this program requires {self._layout.version}; the "
                 "file was not modified"
             )

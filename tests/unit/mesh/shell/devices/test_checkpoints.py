@@ -84,7 +84,7 @@ def test_a_start_folds_only_the_tail_and_finds_a_clone_of_a_checkpointed_tap(bar
 def misdirect_lookups(bar):
     """Lower the first key in the table's root page, which leaves a scan of all rows intact."""
     with closing(apsw.Connection(str(bar.checkpoint))) as db:
-        start = 4096 * (db.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'item'").get - 1)
+        start = 4096 * (db.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'block'").get - 1)
     data = bytearray(bar.checkpoint.read_bytes())
     assert data[start] == 5, "an interior page"
     data[start + int.from_bytes(data[start + 12 : start + 14]) + 4] = 1
@@ -98,11 +98,11 @@ DAMAGE = {
     "truncated": lambda bar: bar.checkpoint.write_bytes(bar.checkpoint.read_bytes()[:-4096]),
     "another kind of file": lambda bar: bar.checkpoint.write_text("prices\n" * 900),
     "a store": lambda bar: shutil.copy(bar.directory / REPLICA_FILE, bar.checkpoint),
-    "a newer format": lambda bar: bar.execute("PRAGMA user_version = 2"),
+    "a newer format": lambda bar: bar.execute("PRAGMA user_version = 3"),
     "another version": lambda bar: bar.execute("UPDATE manifest SET program = '0.1'"),
-    "a changed value": lambda bar: bar.execute("UPDATE item SET value = x'40' WHERE number = 9"),
-    "a changed type": lambda bar: bar.execute("UPDATE item SET key = 7 WHERE number = 9"),
-    "a lost row": lambda bar: bar.execute("DROP TRIGGER deleted; DELETE FROM item WHERE number = 9"),
+    "a changed value": lambda bar: bar.execute("UPDATE block SET records = x'40' WHERE number = 2"),
+    "a changed type": lambda bar: bar.execute("UPDATE block SET directory = 7 WHERE number = 2"),
+    "a lost row": lambda bar: bar.execute("DELETE FROM block WHERE number = 2"),
 }
 
 
@@ -173,7 +173,7 @@ def test_a_checkpoint_may_be_deleted_while_the_device_runs(bar):
 
 def test_damage_in_use_stops_the_program_and_the_next_start_rebuilds(bar):
     async def damage(device):
-        bar.execute("UPDATE item SET value = x'40' WHERE name = 'transactions'")
+        bar.execute("UPDATE block SET records = x'40' WHERE name = 'transactions'")
         with pytest.raises(StorageError, match="the next start rebuilds it"):
             device.cards.account(bar.bands[0].card)
         raise CheckpointUnusable

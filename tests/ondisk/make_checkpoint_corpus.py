@@ -1,0 +1,142 @@
+"""Write the missing files of `checkpoint_corpus/`: `python -m tests.ondisk.make_checkpoint_corpus`.
+
+To cover a new entry kind, table or rule, add a function that returns histories to `SOURCES`, and commit its file.
+"""
+
+import gzip
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import cbor2
+from hypothesis import Phase, given, settings
+
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.approval import Approval
+from mesh.core.fork import prove_fork
+from mesh.core.kinds import Kind, Lane
+from mesh.core.offline_limits import Limit
+from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
+from mesh.entries.aborted_credit import encode_aborted_credit
+from mesh.entries.case_decision import CaseAction, CaseDecision
+from mesh.entries.confirmation import encode_confirmation
+from mesh.entries.top_up_credit import TopUpCredit
+from mesh.entries.wristband_record import key_id, record_hash
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from tests import checkpointed, night_event
+from tests.factory import LogWriter, Wristband
+from tests.ondisk.checkpoint_format import CORPUS
+from tests.ondisk.event import unpack_event
+from tests.property.card_evenings import BARS, TILL, VENUE, evenings
+
+UNKNOWN_KIND = 999
+
+
+def as_history(venue, logs):
+    return venue.root.der, [log.entries for log in logs]
+
+
+def released_events():
+    """Return the logs that the real programs of released versions wrote."""
+    histories = []
+    for name in ("68aeeda", "68aeeda-miscounted", "73e99c44", "73e99c44-disputed"):
+        with TemporaryDirectory() as scratch, unpack_event(name, Path(scratch)):
+            chains = {}
+            for path in sorted([*Path(scratch).rglob(OWN_FILE), *Path(scratch).rglob(REPLICA_FILE)]):
+                with closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
+                    for log in store.logs():
+                        entries = [entry for batch in store.runs(log.log_id) for entry in batch]
+                        chains[log.log_id] = max(entries, chains.get(log.log_id, []), key=len)
+            histories.append((read_device_certificates(Path(scratch, "gateway"))[0].der, list(chains.values())))
+    return histories
+
+
+def wristband_histories():
+    """Return random histories with clones, voids, reissues, aborts, invalid taps and forks."""
+    histories = []
+
+    @given(evenings())
+    @settings(max_examples=120, derandomize=True, database=None, deadline=None, phases=[Phase.generate])
+    def collect(evening):
+        histories.append(as_history(VENUE, evening.logs))
+
+    collect()
+    return sorted(histories, key=lambda history: sum(map(len, history[1])))[-30:]
+
+
+def nights():
+    """Return two nights, with a bar that closes both and one that is written off."""
+    event = night_event.Event()
+    closing_bar, lost_bar = night_event.Bar(event, "A"), night_event.Bar(event, "B")
+    lost_bar.sell()
+    for night in (1, 2):
+        closing_bar.sell()
+        closing_bar.close()
+        if night == 1:
+            event.write_off(lost_bar, night)
+            event.archive(night)
+            closing_bar.open()
+    closing_bar.stop()
+    return [as_history(event.venue, event.logs)]
+
+
+def incidents():
+    """Return a history with a clone, a torn top-up, a reissue, approvals, a fork and a revocation."""
+    till, first, second = LogWriter(TILL), LogWriter(BARS[0]), LogWriter(BARS[1])
+    cloned, torn, lost, replacement = (Wristband(VENUE, number) for number in range(4))
+    for band in (cloned, torn, lost):
+        band.issue(till, 5000)
+    consumed = record_hash(cloned.sealed)[:16]
+    cloned.clone().sell(second, 300)
+    cloned.sell(first, 650)
+    top_up = torn.clone().top_up(till, 1000)
+    till.abort(top_up.tap_id, top_up.written)
+    till.append(Kind.ABORTED_CREDIT, encode_aborted_credit(torn.card))
+    replacement.reissue(till, lost, lost.balance)
+    replacement.void(first, replacement.sell(first, 200))
+    for _ in range(150):  # More than a page of entry ids, and than two runs of totals.
+        replacement.sell(first, 1)
+    rival = second.fork()
+    torn.sell(second, 100)
+    torn.sell(rival, 200)
+
+    office = checkpointed.office_log([VENUE.revocation(BARS[0], (first, 100))])
+    taps = frozenset({second.ids[1][:16], bytes(16)})
+    ruling = CaseDecision(cloned.card, consumed, 1, CaseAction.UNBLOCK, first.ids[1][:16], 1, 300, 5000, taps, taps)
+    office.append(ruling.kind, ruling.encode())
+    office.append(Kind.TOP_UP_CREDIT, TopUpCredit(torn.card, key_id(TILL.public_key), 1000, 1, 1).encode())
+    office.append(
+        Kind.FORK_PROOF, prove_fork(second.entries[0], second.entries[-1], rival.entries[-1], VENUE.root).body
+    )
+    office.append(UNKNOWN_KIND, b"")
+    requests, gateway = LogWriter(TILL, Lane.CONTROL), checkpointed.gateway_log([till, first])
+    _approve_payouts(replacement, requests, gateway)
+    sign, certificate = checkpointed.SERVICE.sign, checkpointed.SERVICE.certificate.der
+    for log in (till, first):
+        count = len(log.entries)
+        fields = (log.log_id, log.head_seq, log.head_id, count, 0, count, 0, (), bytes(16), certificate)
+        gateway.append(Kind.RECEIPT, sign_acknowledgement(sign, Acknowledgement(*fields)))
+    telemetry = checkpointed.telemetry_log()
+    telemetry.append(Kind.CONFIRMATION, encode_confirmation({key_id(BARS[0].public_key): [1, 2]}))
+    logs = [till, requests, first, second, rival, *checkpointed.voucher_logs(), office, gateway, telemetry]
+    return [as_history(VENUE, logs)]
+
+
+def _approve_payouts(band, requests, gateway):
+    """Request and grant two approvals, and release the second."""
+    service = checkpointed.SERVICE
+    for attempt in (0, 1):
+        approval = Approval(band.card, record_hash(band.sealed)[:16], key_id(TILL.public_key), bytes(4), attempt, 900)
+        requests.append(Kind.CHECK_REQUEST, CheckRequest(band.card, approval.subject, next(iter(Limit))).encode())
+        response = CheckResponse(band.card, approval.subject, CheckVerdict.ALLOWED, 900, 1, service.certificate.der)
+        gateway.append(Kind.CHECK_ANSWER, sign_check_response(service.sign, response))
+    requests.append(Kind.APPROVAL_RELEASE, approval.encode_release())
+
+
+SOURCES = (released_events, wristband_histories, nights, incidents)
+
+if __name__ == "__main__":
+    for source in SOURCES:
+        if not (file := CORPUS / f"{source.__name__}.cbor.gz").exists():
+            file.write_bytes(gzip.compress(cbor2.dumps(source()), mtime=0))

@@ -1,0 +1,153 @@
+"""The checkpoint file behaves like a dictionary, and compaction bounds both its size and what it writes."""
+
+import random
+from contextlib import closing
+
+import pytest
+
+from mesh.errors import StorageError
+from mesh.shell.storage import checkpoint_blocks, checkpoint_file
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
+from mesh.testing.disk import Disk, Error, Failure, Fate, Operation, simulated_disk
+
+TABLES = ("a", "b")
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / CHECKPOINT_FILE
+
+
+@pytest.fixture
+def small_blocks(monkeypatch):
+    monkeypatch.setattr(checkpoint_blocks, "BLOCK_BYTES", 2000)
+
+
+def write(file, changes):
+    for _ in file.save((table, key, value) for (table, key), value in changes.items()):
+        pass
+
+
+def save(file, changes):
+    write(file, changes)
+    file.publish()
+
+
+def contents(file):
+    read = {(table, key): file.read(table, key) for table in TABLES for key in file.keys(table)}
+    assert read == {(table, key): value for table in TABLES for key, value in file.scan(table)}
+    return read
+
+
+def updated(state, changes):
+    return {place: value for place, value in (state | changes).items() if value is not None}
+
+
+def random_changes(rng):
+    """Return updates and deletions, in which some keys are much more frequent than others."""
+    places = [(rng.choice(TABLES), bytes([rng.randrange(rng.choice((8, 60)))])) for _ in range(rng.randrange(40))]
+    return {place: rng.randbytes(rng.randrange(1, 400)) if rng.random() < 0.8 else None for place in places}
+
+
+@pytest.mark.usefixtures("small_blocks")
+@pytest.mark.parametrize("seed", range(2))
+def test_values_and_deletions_survive_compaction_and_restarts(path, seed):
+    rng, state = random.Random(seed), {}
+    with simulated_disk() as vfs:
+        for _ in range(8):
+            with closing(CheckpointFile(path, vfs=vfs.name)) as file:
+                file.open()
+                assert contents(file) == state
+                for _ in range(rng.randrange(1, 12)):
+                    write(file, changes := random_changes(rng))
+                    assert all(file.read(*place) == value for place, value in state.items()), "until it is published"
+                    file.publish()
+                    assert contents(file) == (state := updated(state, changes))
+
+
+def test_a_snapshot_outlasts_the_deletion_of_its_blocks(path):
+    with closing(CheckpointFile(path)) as file, closing(CheckpointFile(path, read_only=True)) as snapshot:
+        save(file, {("a", b"key"): b"first"})
+        snapshot.open()
+        for value in (b"second", b"third", None):
+            save(file, {("a", b"key"): value})
+        assert (contents(snapshot), contents(file)) == ({("a", b"key"): b"first"}, {})
+
+
+def run_saves(path, vfs, *, retries):
+    """Save a fixed history until the disk fails. Return the states that the file may be in."""
+    rng, possible = random.Random(1), [{}]
+    with closing(CheckpointFile(path, vfs=vfs.name)) as file:
+        state, changes = {}, {}
+        for _ in range(8):
+            changes |= random_changes(rng)
+            possible.append(updated(state, changes))
+            try:
+                save(file, changes)
+            except StorageError:
+                if not retries:
+                    break
+            else:
+                state, changes, possible = possible[-1], {}, possible[-1:]
+    return possible
+
+
+@pytest.mark.usefixtures("small_blocks")
+@pytest.mark.parametrize(
+    "every", [23, pytest.param(3, marks=pytest.mark.full), pytest.param(1, marks=pytest.mark.soak)]
+)
+@pytest.mark.parametrize("fault", ["power cut", "disk error"])
+def test_an_interrupted_save_leaves_a_whole_checkpoint(path, fault, every):
+    with simulated_disk() as vfs:
+        run_saves(path, vfs, retries=False)
+        for number in range(1, vfs.disk.operations + 1, every):
+            faults = {"cut_at": number} if fault == "power cut" else {"failure": Failure(number, Error.EIO)}
+            disk = vfs.insert(Disk(seed=number, **faults))
+            possible = run_saves(path, vfs, retries=fault == "disk error")
+            if Operation.SYNC_DIRECTORY in disk.failed:  # SQLite ignores that error, so the file may be lost.
+                possible.append({})
+            vfs.insert(Disk(disk.after_power_cut(list(Fate)[number % len(Fate)])))
+            with closing(CheckpointFile(path, vfs=vfs.name)) as file:
+                file.open()
+                assert contents(file) in possible, number
+
+
+def test_random_updates_cost_little_more_than_their_size(path, monkeypatch):
+    """Every byte is written to the WAL and to the file, and compaction adds a third. Updates in place cost 11 times."""
+    rng, keys, value, written = random.Random(1), [number.to_bytes(8) for number in range(2000)], bytes(700), []
+    write_to_disk = Disk.write
+    monkeypatch.setattr(Disk, "write", lambda *args: (written.append(len(args[2])), write_to_disk(*args)))
+    with simulated_disk() as vfs:
+        with closing(CheckpointFile(path, vfs=vfs.name)) as file:
+            save(file, {("a", key): value for key in keys})
+            written.clear()
+            for _ in range(60):
+                save(file, {("a", key): value for key in rng.sample(keys, 250)})
+        assert sum(written) < 3 * 60 * 250 * len(value)
+        assert len(vfs.disk.medium.names[str(path)].visible) < 3 * len(keys) * len(value)
+
+
+def test_compaction_does_not_copy_damage(path):
+    keys = [bytes([number]) for number in range(10)]
+    with closing(CheckpointFile(path)) as file:
+        save(file, {("a", key): b"old value" for key in keys})
+    with closing(CheckpointFile(path)) as file:
+        file.open()
+        path.write_bytes(path.read_bytes().replace(b"old value", b"odd value"))
+        file.close()  # Empties SQLite's caches.
+        save(file, {("a", key): b"new value" for key in keys[1:]})
+        with pytest.raises(CheckpointUnusable, match="the next start rebuilds it"):
+            save(file, {})
+    assert not path.exists()
+
+
+@pytest.mark.parametrize(("number", "program"), [("0-older", "app 1"), ("999-newer", "app 1"), (None, "app 2")])
+def test_only_the_same_format_is_read(path, monkeypatch, number, program):
+    with closing(CheckpointFile(path, program="app 1")) as file:
+        save(file, {("a", b"key"): b"value"})
+    with closing(CheckpointFile(path, program="app 1")) as file:
+        assert file.open()
+    if number is not None:
+        monkeypatch.setattr(checkpoint_file, "CHECKPOINT_FORMAT", number)
+    with closing(CheckpointFile(path, program=program)) as file, pytest.raises(CheckpointUnusable, match="another"):
+        file.open()
