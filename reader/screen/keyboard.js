@@ -17,14 +17,25 @@ export function watchKeyboard(app) {
     return true;
   }
 
+  // Enter and Space press the focused button, so only Tab may focus one. Clicking, touching or typing clears the focus.
+  const clearFocus = () => document.activeElement?.blur();
+  addEventListener("pointerdown", clearFocus, { capture: true });
+  addEventListener("mousedown", (event) => { if (event.target.closest?.("button")) event.preventDefault(); }, { capture: true });
+
+  function type(key) {
+    clearFocus();
+    desk.press(key);
+  }
+
   addEventListener("keydown", (event) => {
     const { key } = event;
+    if (event.repeat && key === "Enter") event.preventDefault(); // Holding it down presses a button once.
     if (event.ctrlKey || event.altKey || event.metaKey || event.repeat) return;
     if (scans(key)) return event.preventDefault(); // Otherwise Enter would press the focused button.
     const types = desk.side?.name === "pad" || (!desk.isOpen && !app.hasPrices);
-    if (types && /^[0-9.,]$/.test(key)) desk.press(key.replace(",", "."));
-    else if (types && desk.side?.is === "wristband" && /^[a-f]$/i.test(key)) desk.press(key.toLowerCase());
-    else if (types && key === "Backspace") desk.press("⌫");
+    if (types && /^[0-9.,]$/.test(key)) type(key.replace(",", "."));
+    else if (types && desk.side?.is === "wristband" && /^[a-f]$/i.test(key)) type(key.toLowerCase());
+    else if (types && key === "Backspace") type("⌫");
     else if (key === "Escape" && desk.isOpen) desk.leave();
     else if (key === "Escape" && app.isOwn && app.state.choices.includes("cancel")) app.do("cancel");
     else if (key === "Enter" && event.target === document.body) desk.isOpen ? desk.ok() : app.pay();

@@ -1,0 +1,80 @@
+"""The page with a mouse and a keyboard, whose input the browser itself generates."""
+
+import pytest
+
+from tests.chromium import Chromium
+from tests.fingers import Fingers
+from tests.menu import products
+from tests.still_page import still_page
+
+KEY_CODES = {"Enter": 13, "Tab": 9, " ": 32}
+
+
+@pytest.fixture(scope="module")
+def browser(require_program, tmp_path_factory):
+    with Chromium(require_program("chromium"), tmp_path_factory.mktemp("profile")) as started:
+        yield started
+
+
+def use_mouse(page):
+    def click_at(x, y):
+        for kind in ("mousePressed", "mouseReleased"):
+            page.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+    page.touch_at = click_at
+
+
+def press(page, *keys, repeats=0):
+    for key in keys:
+        event = {"key": key, "windowsVirtualKeyCode": KEY_CODES.get(key) or ord(key)}
+        text = {"Enter": "\r", "Tab": ""}.get(key, key)
+        for count in range(1 + repeats):
+            page.call("Input.dispatchKeyEvent", type="keyDown", text=text, autoRepeat=count > 0, **event)
+        page.call("Input.dispatchKeyEvent", type="keyUp", **event)
+
+
+def tab_to(page, label):
+    for _ in range(60):
+        press(page, "Tab")
+        if (
+            page.run("document.activeElement.matches('button') && document.activeElement.firstChild.textContent")
+            == label
+        ):
+            return
+    pytest.fail(f"Tab does not reach {label}")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_mouse", [True, False])
+def test_enter_confirms_and_never_repeats_the_last_button(browser, has_mouse):
+    with still_page(browser, products(8)) as still:
+        page, staff = still.page, Fingers(still.page)
+        if has_mouse:
+            use_mouse(page)
+        staff.touch("More", "Drawer", "Put in")
+        staff.type("250")
+        press(page, " ", "Enter")
+        assert still.said == ["put in 250.00"]
+
+        tab_to(page, "Beer 0.4")
+        staff.touch("Radler 0.4", "Cup back", "Cup back")
+        press(page, " ", "Enter")
+        assert [command.partition("~1367 ")[2] for command in still.said] == [f"1 #2, 2 #{products(8)[-1].number} back"]
+
+
+@pytest.mark.full
+def test_keyboard_alone_operates_the_page(browser):
+    with still_page(browser, products(8)) as still:
+        page = still.page
+        tab_to(page, "Radler 0.4")
+        press(page, "Enter", repeats=3)
+        press(page, " ")
+        tab_to(page, "Pay")
+        press(page, "Enter")
+        assert [command.partition("~1367 ")[2] for command in still.said] == ["2 #2"]
+
+        for label in ("More", "Drawer", "Put in", "2"):
+            tab_to(page, label)
+            press(page, "Enter")
+        press(page, "5", "0", "Enter")
+        assert still.said == ["put in 250.00"]
