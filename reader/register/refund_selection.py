@@ -1,7 +1,7 @@
 """Selection of the lines that `back` refunds, and of the payments to which the money returns. No I/O.
 
 Lines and payments may have either sign: a returned deposit is a negative line, and refunding it charges the guest.
-However a sale is divided, its refunds sum exactly to it in every line.
+However a sale is divided, its refunds sum exactly to it: the amounts in every line, and the VAT at every rate.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from mesh.errors import LocalError
 from mesh.messages import _, message_of
 from mesh.views.register.open_product import OPEN_PRODUCT
 from mesh.views.register.sales import format_plain_amount
+from mesh.views.register.vat import refund_net_amounts
 from reader.orders.item_list import AMOUNT, TIP, Item, amount_of, split_items
 from reader.orders.name_index import NameIndex
 from reader.orders.order import CheckoutOrder, OrderPayment
@@ -46,6 +47,8 @@ class _OpenLine:
     line: OrderLine
     product_name: str
     units: int
+    net_minor: int
+    """The line's net amount less that of its refunds."""
 
     @property
     def is_return(self) -> bool:
@@ -62,7 +65,7 @@ class _OpenLine:
         return line.kind is LineKind.GOODS and has_open_product and line.reason != DiscountReason.STAFF
 
     def share(self, units: int) -> OrderLine:
-        """Return the part of the line for the next `units`. Successive shares sum exactly to the line."""
+        """Return the part of the line for the next `units`. Its net amount is an estimate."""
         line, whole = self.line, abs(self.line.quantity)
 
         def prorate(amount: int) -> int:
@@ -73,7 +76,7 @@ class _OpenLine:
             quantity=prorate(line.quantity),
             discount_minor=prorate(line.discount_minor),
             gross_minor=prorate(line.gross_minor),
-            net_minor=None if line.net_minor is None else prorate(line.net_minor),
+            net_minor=None if line.net_minor is None else self.net_minor * units // max(1, self.units),
         )
 
 
@@ -93,7 +96,7 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     summary = ", ".join(f"{units} {item.name}" for item, units in chosen.items())
     unrefunded = replace(sale.order, lines=tuple(item.share(item.units) for item in lines))
     original = CheckoutOrder(sale.nonce, unrefunded, payments=open_payments(history))
-    shares = [item.share(units) for item, units in chosen.items()]
+    shares = _shares(all_lines, chosen)
     refund = plan_refund(original, request.nonce, shares, summary, cashier=request.cashier, begun_ms=request.begun_ms)
     if splits_token(refund, original):
         raise RegisterError(
@@ -106,15 +109,37 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
 
 
 def _open_lines(sale: SaleBody, refunds: Sequence[SaleBody], name_of: Callable[[OrderLine], str]) -> list[_OpenLine]:
-    refunded = Counter[tuple[LineKind, int, int, int]]()
-    for refund in refunds:
-        for line in refund.order.lines:
-            refunded[line.kind, line.product, line.unit_minor, line.reason] += abs(line.quantity)
     lines = []
     for line in sale.order.lines:
-        units = abs(line.quantity) - refunded[line.kind, line.product, line.unit_minor, line.reason]
-        lines.append(_OpenLine(line, name_of(line) or (TIP if line.kind is LineKind.TIP else AMOUNT), max(0, units)))
+        refunded = [other for refund in refunds for other in refund.order.lines if _line_key(other) == _line_key(line)]
+        units = abs(line.quantity) - sum(abs(other.quantity) for other in refunded)
+        net_minor = sum(part.net_minor or 0 for part in (line, *refunded))
+        name = name_of(line) or (TIP if line.kind is LineKind.TIP else AMOUNT)
+        lines.append(_OpenLine(line, name, max(0, units), net_minor))
     return lines
+
+
+def _line_key(line: OrderLine) -> tuple[LineKind, int, int, int]:
+    return line.kind, line.product, line.unit_minor, line.reason
+
+
+def _shares(lines: Sequence[_OpenLine], chosen: Mapping[_OpenLine, int]) -> list[OrderLine]:
+    """Return the chosen parts of the lines, with net amounts that leave the VAT of a sale of the rest."""
+    shares = {item: item.share(units) for item, units in chosen.items()}
+    for rate, is_return in {(item.line.rate, item.is_return) for item in chosen if item.line.net_minor is not None}:
+        if rate is None:
+            continue
+        group = [item for item in lines if (item.line.rate, item.is_return) == (rate, is_return)]
+        # A rounding difference goes to a line that keeps some units, if possible: its next refund evens it out.
+        refunded = sorted((item for item in group if item in chosen), key=lambda item: chosen[item] == item.units)
+        nets = refund_net_amounts(
+            [(shares[item].gross_minor, shares[item].net_minor or 0) for item in refunded],
+            rate,
+            open_gross_minor=sum(item.share(item.units).gross_minor for item in group),
+            open_net_minor=sum(item.net_minor for item in group),
+        )
+        shares |= {item: replace(shares[item], net_minor=net) for item, net in zip(refunded, nets, strict=True)}
+    return list(shares.values())
 
 
 def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_OpenLine]:

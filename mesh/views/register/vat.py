@@ -1,7 +1,8 @@
 """Integer VAT arithmetic for tax-inclusive prices, such that a receipt's lines and totals agree exactly.
 
 The net amount is computed once per rate and apportioned to the lines by the largest remainder method, with ties going
-to the earlier line. Refund lines form separate groups. Reports sum these stored amounts and never recompute them.
+to the earlier line. Negative lines form separate groups. A partial refund leaves, at each rate, the net amount of a
+sale of the rest. Reports sum these stored amounts and never recompute them.
 """
 
 from __future__ import annotations
@@ -40,6 +41,32 @@ def net_amounts(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
         for index, net in zip(indices, _apportion(net_amount(sum(grosses), rate), grosses), strict=True):
             nets[index] = sign * net
     return nets
+
+
+def refund_net_amounts(
+    lines: Sequence[tuple[int, int]], rate: int, *, open_gross_minor: int, open_net_minor: int
+) -> list[int]:
+    """Return the net amounts of refunded lines, such that the rest has the net amount of a sale of its own.
+
+    Args:
+        lines: The gross amount and the estimated net amount of each refunded line of one group, signed as in the sale.
+            The first lines take the rounding difference, but a net amount stays between zero and the gross amount.
+        rate: The group's VAT rate.
+        open_gross_minor: The group's gross amount less that of its earlier refunds.
+        open_net_minor: The same for its stored net amount, so that any earlier rounding is corrected.
+
+    >>> refund_net_amounts([(1000, 834)], 2000, open_gross_minor=1500, open_net_minor=1250)
+    [833]
+    """
+    kept_net = net_amount(open_gross_minor - sum(gross for gross, _ in lines), rate)
+    nets = [_clamp(estimate, gross) for gross, estimate in lines]
+    for index, (gross, _) in enumerate(lines):
+        nets[index] = _clamp(nets[index] + open_net_minor - kept_net - sum(nets), gross)
+    return nets
+
+
+def _clamp(net_minor: int, gross_minor: int) -> int:
+    return max(min(0, gross_minor), min(net_minor, max(0, gross_minor)))
 
 
 def _apportion(total: int, shares: Sequence[int]) -> list[int]:

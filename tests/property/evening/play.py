@@ -1,8 +1,10 @@
 """A random evening of guests, shift changes and edits of the staff list."""
 
+import math
 import random
 from collections import Counter
 from contextlib import ExitStack
+from fractions import Fraction
 from functools import partial
 from itertools import pairwise
 
@@ -217,14 +219,20 @@ def random_order(rng):
 
 
 def check_refunds(sale, refunds, *, is_whole):
-    """Check that refunds never exceed a line, and that a line whose units are all refunded is back at zero."""
-    refunded = [line for refund in refunds for line in refund.lines]
+    """Check that refunds never exceed a line, bring it back to zero with its last unit, and leave the right VAT."""
+    refunded, gross, vat = [line for refund in refunds for line in refund.lines], Counter(), Counter()
     for line in sale.lines:
         key = "refunds" if line.account == "goods" else line.account, line.product
         parts = [line, *(part for part in refunded if (part.account, part.product) == key)]
-        left = [sum(getattr(part, name) for part in parts) for name in ("quantity", "gross", "vat", "discount")]
+        left = [sum(getattr(part, name) for part in parts) for name in ("quantity", "gross", "discount")]
         assert 0 <= left[0] / line.quantity <= 1, parts
         assert not any(left) or (left[0] and not is_whole), parts
+        group = line.rate or 0, 1 if line.quantity > 0 else -1
+        gross[group] += left[1]
+        vat[group] += sum(part.vat for part in parts)
+    for (rate, sign), amount in gross.items():
+        net = sign * math.floor(Fraction(abs(amount) * 10_000, 10_000 + rate) + Fraction(1, 2))
+        assert vat[rate, sign] == amount - net, (sale, refunds)
 
 
 def play_evening(seed, directory, steps):

@@ -95,12 +95,68 @@ def test_partial_refunds_sum_exactly_to_the_sale(seed):
     totals = Counter()
     for line in (line for sale in (history.sale, *history.refunds) for line in sale.order.lines):
         discount = line.discount_minor if line.quantity > 0 else -line.discount_minor
-        for field, amount in enumerate((line.quantity, line.gross_minor, line.net_minor, discount)):
+        for field, amount in enumerate((line.quantity, line.gross_minor, discount)):
             totals[line.kind, line.product, field] += amount
+        totals[line.rate] += line.net_minor
     assert not any(totals.values())
     assert sum(payment.amount_minor for payment in open_payments(history)) == 0
     with pytest.raises(RegisterError, match="given back already"):
         back(history)
+
+
+def vat_by_rate(*orders):
+    vat = Counter()
+    for line in (line for order in orders for line in order.lines):
+        vat[line.rate] += line.gross_minor - line.net_minor
+    return vat
+
+
+def remaining_vat(history):
+    return vat_by_rate(*(sale.order for sale in (history.sale, *history.refunds)))
+
+
+THREE_BEERS = PricedOrder(b"", ((replace(BEER, price_minor=500, rate=2000), 3),))
+
+
+@pytest.mark.parametrize("selections", [["2 beer"], ["1 beer", "1 beer"]])
+def test_one_of_three_beers_keeps_the_vat_of_one_beer(selections):
+    history = sold(THREE_BEERS)
+    for selection in selections:
+        history = settle(history, back(history, selection))
+    assert remaining_vat(history) == {2000: 83}
+
+
+@pytest.mark.parametrize(("selection", "vat_minor"), [("1 beer", 83), ("", 0)])
+def test_refund_corrects_the_rounding_of_a_stored_refund(selection, vat_minor):
+    history = sold(THREE_BEERS)
+    first = back(history, "1 beer")
+    lines = (replace(first.content.lines[0], net_minor=-418),)
+    history = settle(history, replace(first, content=replace(first.content, lines=lines)))
+    assert remaining_vat(settle(history, back(history, selection))) == Counter({2000: vat_minor})
+
+
+@pytest.mark.parametrize("seed", range(100))
+def test_every_refund_leaves_the_vat_of_a_sale_of_the_rest(seed):
+    rng = random.Random(seed)
+    *goods, cup = (
+        replace(product, price_minor=rng.choice([1, 2, rng.randint(1, 999)]), rate=rng.choice([2000, 2000, 550]))
+        for product in (BEER, LARGE, WATER, CUP)
+    )
+    reason = rng.choice([DiscountReason.NONE, DiscountReason.STAFF, DiscountReason.STAFF, DiscountReason.GIFT])
+    kept = Counter({name: rng.randint(1, 6) for name in ("#1", "#2", "#3", "#4", "#4 back")})
+
+    def sale_of_kept():
+        items = tuple((product, kept[f"#{product.number}"]) for product in goods)
+        return PricedOrder(b"", items, ((cup, kept["#4"]),), ((cup, kept["#4 back"]),), reason=reason)
+
+    history = sold(sale_of_kept())
+    while units := list(kept.elements()):
+        chosen = Counter(rng.sample(units, rng.randint(1, min(4, len(units)))))
+        history = settle(history, back(history, ", ".join(f"{count} {name}" for name, count in chosen.items())))
+        kept -= chosen
+        assert remaining_vat(history) == vat_by_rate(sale_of_kept().to_order(0))
+        for line in history.refunds[-1].order.lines:  # The fiscal API takes neither a negative net amount nor VAT.
+            assert min(0, line.gross_minor) <= line.net_minor <= max(0, line.gross_minor)
 
 
 def test_partly_voided_tap_cannot_be_aborted_for_its_rest():
