@@ -13,12 +13,18 @@ export function onButton(element, act, { late = false } = {}) {
     const button = target.closest("button");
     return button && !button.disabled && element.contains(button) ? button : null;
   };
-  element.addEventListener(late ? "click" : "pointerdown", (event) => {
-    const button = event.button ? null : found(event);
-    if (button) act(button);
+  let pressed = null;
+  addEventListener("pointerdown", () => { pressed = null; }, { capture: true });
+  element.addEventListener("pointerdown", (event) => {
+    pressed = event.button ? null : found(event);
+    if (pressed && !late) act(pressed);
   });
-  // Keyboard activation fires a click without a pointer event.
-  if (!late) element.addEventListener("click", (event) => { if (!event.detail && found(event)) act(found(event)); });
+  // Keyboard activation fires a click without a pointer event. A touch also clicks a button that has appeared under
+  // the finger meanwhile, which must not count.
+  element.addEventListener("click", (event) => {
+    const button = found(event);
+    if (button && (!event.detail || (late && button === pressed))) act(button);
+  });
 }
 
 // Pad typed decimals: 6 becomes 6.00, and 6.5 becomes 6.50. Excess decimals are kept, for the reader to reject.

@@ -16,7 +16,11 @@ def checkout_help(abilities: Abilities) -> list[str]:
 
 def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, has_printer: bool) -> list[str]:
     """Return the rows for orders and payments, the drawer, and receipts. Cash is listed because `float` is."""
-    orders = ["order 2 beer, 1 cup back", "same"] if has_prices and Choice.SALE in order_choices(abilities) else []
+    choices, orders = order_choices(abilities) if has_prices else (), []
+    if Choice.SALE in choices:
+        orders = ["order 2 beer, 1 cup back", "same"]
+    elif Choice.REFUND in choices:
+        orders = ["order 3 cup back"]
     payments = [
         handler.example or handler.command
         for handler in HANDLERS_BY_COMMAND.values()

@@ -2,6 +2,7 @@
 import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
 import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
+import { Order } from "./order.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
@@ -88,6 +89,19 @@ function submitOrder(app, name, command) {
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
   app.do(command);
+}
+
+// Take deposit items back at a register that shows a keypad instead of products, such as a till.
+export function returnDeposit(app) {
+  if (app.about.needs_sign_in) return signIn(app);
+  const { desk, prices } = app;
+  const ask = (product) => desk.ask(TEXTS.ask.returned(product.name), "quantity", TEXTS.ok, (quantity) => {
+    const order = new Order(prices);
+    order.add(product, app.minute, { back: true, quantity: Number(quantity) });
+    submitOrder(app, order.summary, order.command());
+  });
+  if (prices.deposits.length === 1) return ask(prices.commonDeposit);
+  desk.menu(TEXTS.returnDeposit, () => prices.deposits.map((product) => ({ name: product.name, data: money(-product.price), act: () => ask(product) })), { wide: true });
 }
 
 // Ask for the cash in the drawer, and confirm it before closing the day, which cannot be undone.

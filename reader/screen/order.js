@@ -10,12 +10,12 @@ const TIP = { name: TEXTS.tip }; // A pseudo-product for the tip line.
 
 // The price list, as sent by encode_prices in page_protocol.py.
 export class Prices {
-  constructor({ list = "", products = [], often = [], away = false } = {}) {
+  constructor({ list = "", products = [], deposits = [], often = [], away = false } = {}) {
     this.list = list;
     this.away = away; // True if takeaway has different VAT rates.
     this.products = new Map(products.map(([number, name, kind, price, deposit, staff, hours]) =>
       [number, { number, name, kind, price, deposit, staff, hours }]));
-    const all = [...this.products.values()], uses = new Map();
+    const all = [...this.products.values()], uses = new Map(deposits.map((number) => [number, 0]));
     for (const { deposit } of all) uses.set(deposit, (uses.get(deposit) ?? 0) + 1);
     this.deposits = all.filter(({ number }) => uses.has(number));
     [this.commonDeposit] = [...this.deposits].sort((a, b) => uses.get(b.number) - uses.get(a.number));

@@ -65,10 +65,9 @@ class PageInfo:
         self._newest_entry_id, self._history_version = b"", 0
         self._polled = trio.Event()
 
-    def prices(self) -> tuple[Catalogue | None, tuple[int, ...]]:
-        """Return this bar's price list, and its product numbers from best to worst selling."""
-        catalogue = self._device.views.catalogue.current()
-        return None if catalogue is None else catalogue.at(self._device.certificate.name), self._best_sellers
+    def prices(self) -> tuple[Catalogue | None, tuple[int, ...], str]:
+        """Return the price list, this bar's product numbers from best to worst selling, and its name."""
+        return self._device.views.catalogue.current(), self._best_sellers, self._device.certificate.name
 
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()

@@ -249,19 +249,21 @@ def catalogue_id(catalogue: Catalogue | None) -> str:
     return "" if catalogue is None else catalogue.digest.hex()[:LIST_DIGITS]
 
 
-def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = ()) -> str:
-    """Encode the price list and the bar's favourite products.
+def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = (), bar: str | None = None) -> str:
+    """Encode the price list, restricted to the products of `bar` if given, and the bar's favourite products.
 
     Favourites are the top `best_sellers`, padded with unsold products. They are sent in price list order, so that
     buttons stay roughly in place from one evening to the next.
     """
     if catalogue is None:
         return json.dumps({"list": "", "products": [], "often": []})
+    # A deposit can be returned also where nothing is sold in it.
+    deposits = [item.number for item in catalogue.deposits]
+    catalogue = catalogue if bar is None else catalogue.at(bar)
     products = [
         [item.number, item.name, item.category, item.price_minor, item.deposit, item.staff_minor, item.hours]
         for item in catalogue.products
     ]
-    deposits = {item.number for item in catalogue.deposits}
     for_sale = [item.number for item in catalogue.products if item.number not in deposits]
     favourites = sorted(
         for_sale, key=lambda number: best_sellers.index(number) if number in best_sellers else len(best_sellers)
@@ -269,6 +271,7 @@ def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = ())
     response = {
         "list": catalogue_id(catalogue),
         "products": products,
+        "deposits": deposits,
         "often": [number for number in for_sale if number in favourites],
         "away": any(item.away_rate is not None for item in catalogue.products),
     }

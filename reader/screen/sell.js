@@ -1,7 +1,7 @@
 // The selling view: category tabs, products, deposit returns and Pay. Without a price list, a keypad and Pay.
 import { em, createElement, query, setText } from "./card.js";
 import { onButton } from "./desk.js";
-import { more } from "./menus.js";
+import { more, returnDeposit } from "./menus.js";
 import { money } from "./money.js";
 import { TEXTS } from "./texts.js";
 
@@ -104,7 +104,7 @@ export function sellKeys(app) {
       ...(deposit ? [key("cup", "key", span(TEXTS.back(deposit.name)), createElement("data", { textContent: money(-deposit.price) }), createElement("b"))] : []),
       ...(prices.deposits.length > 1 ? [key("backs", "", TEXTS.backs)] : []),
       ...(prices.away ? [key("place", "either", span(TEXTS.here), span(TEXTS.away))] : []),
-    ] : [key("void", "", TEXTS.takeBack), key("more", "", TEXTS.more)];
+    ] : [deposit ? key("deposit", "", TEXTS.returnDeposit) : key("void", "", TEXTS.takeBack), key("more", "", TEXTS.more)];
     bar.style.setProperty("--beside", buttons.length);
     bar.replaceChildren(...buttons, key("pay", "go", span(), span()));
   }
@@ -139,6 +139,7 @@ export function sellKeys(app) {
     if (dataset.do === "pay") return app.pay();
     if (dataset.do === "more") return more(app);
     if (dataset.do === "void") return app.do("void");
+    if (dataset.do === "deposit") return returnDeposit(app);
     if (dataset.do === "cup") return app.add(prices.commonDeposit, { back: true });
     if (dataset.do === "place") {
       order.away = !order.away;

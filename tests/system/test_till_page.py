@@ -1,0 +1,74 @@
+"""A real till without the role `reader`, operated through its page at 800x480.
+
+Set TAPMESH_SCREENSHOTS to a directory to save the screens.
+"""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.chromium import Chromium
+from tests.programs import eventually, run_ok
+from tests.system.commands import CATALOGUE, SETTLEMENT
+from tests.system.deployment import (
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    peer_option,
+    port_of,
+    publish_list,
+    start_gateway,
+    start_settlement,
+)
+from tests.system.inspected_screen import Gallery, InspectedScreen
+
+pytestmark = pytest.mark.full
+PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"
+
+
+def return_deposits(staff, till):
+    """Three cups go onto a wristband, and a glass is paid back in cash."""
+    staff.touch("Return deposit", "Cup", "3", "OK")
+    staff.sees("plain", "TO GIVE BACK")
+    till.present()
+    assert till.program.until("green")["balance_minor"] == 2600
+    till.remove_wristband()
+    staff.sees("green", "GIVEN BACK")
+    staff.touch("Return deposit", "Glass", "1", "OK")
+    staff.choose("Cash")
+    staff.reads("Give back EUR 3.00 in cash.")
+
+
+def takings(ledger):
+    return json.loads(run_ok(SETTLEMENT, "takings", "--dir", ledger, "--json"))
+
+
+def test_shift_at_a_till(tmp_path, stack, require_program):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    ledger = enrol(office, "Ledger", "settlement")
+    gateway = enrol(office, "Gate", "gateway")
+    gate = stack.enter_context(start_gateway(gateway, port_of(stack.enter_context(start_settlement(ledger)))))
+    till = Reader(enrol(office, "Entrance", "till"), stack)
+    till.start(peer_option(gate), "--screen=0")
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
+    gallery = Gallery(screenshots and Path(screenshots) / "till")
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
+    till.request("float 100")
+    till.tap("topup 20")
+    staff.reads("Return deposit")
+    return_deposits(staff, till)
+
+    report = till.request("count 117", "report")
+    assert (report["back"], report["deposits_minor"], report["credits_minor"]) == (4, -900, 0)
+    assert report["drawer"]["difference_minor"] == 0
+    assert not any(gallery.problems.values())
+
+    eventually(lambda: ledger_report(ledger)["accounts"].get("top_up_cash") == 2000)
+    eventually(lambda: takings(ledger)["total"]["deposits_returned_minor"] == 900)
+    assert {row["product"]: row["quantity"] for row in takings(ledger)["products"]} == {"Cup": -3, "Glass": -1}
+    assert "EUR 9.00 deposits returned" in run_ok(SETTLEMENT, "show", "--dir", ledger)
