@@ -1,7 +1,7 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
 import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
-import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
+import { likelyTopUps, money, roundMoney } from "./money.js";
 import { Order } from "./order.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
@@ -60,7 +60,7 @@ export function more(app) {
   const drawer = () => (app.about.takes.includes("cash") ? [
     entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in")),
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
-    entry(TEXTS.drawer.count, () => count(app)),
+    entry(TEXTS.drawer.count, () => app.closing.count()),
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
     ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []),
@@ -102,19 +102,6 @@ export function returnDeposit(app) {
   });
   if (prices.deposits.length === 1) return ask(prices.commonDeposit);
   desk.menu(TEXTS.returnDeposit, () => prices.deposits.map((product) => ({ name: product.name, data: money(-product.price), act: () => ask(product) })), { wide: true });
-}
-
-// Ask for the cash in the drawer, and confirm it before closing the day, which cannot be undone.
-function count(app) {
-  const { desk } = app, { confirm } = TEXTS.drawer;
-  desk.ask(TEXTS.ask.count, "amount", TEXTS.ok, async (counted) => {
-    const drawer = await fetchJson("/drawer"), difference = drawer ? toMinor(counted) - drawer.expected_minor : 0;
-    const verdict = !drawer ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
-    desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
-      { name: confirm.again, act: () => { desk.close(); count(app); } },
-      { name: confirm.close, act: commandAction(app, `count ${counted}`) },
-    ], { wide: true });
-  });
 }
 
 export function signIn(app) {

@@ -1,6 +1,7 @@
 // Entry point: displays the reader's states and sends it commands (reader/screen/page_protocol.py). The page decides
 // nothing about money, and keeps only this screen's unpaid orders.
 import { query, setUnit, showCard, warmUp } from "./card.js";
+import { Closing } from "./closing.js";
 import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
 import { watchKeyboard } from "./keyboard.js";
@@ -46,7 +47,8 @@ class App {
       onDisconnect: (reason) => this.onDisconnect(reason),
     });
     this.orders = new Orders(this.wire, new Prices(), (saved) => this.onRejected(saved));
-    this.desk = new Desk({ changed: () => this.edited(), home: () => this.drawHome() });
+    this.desk = new Desk({ changed: () => this.edited(), home: () => { this.closing.end(); this.drawHome(); } });
+    this.closing = new Closing(this);
     this.quantity = new QuantityKeys(this);
     this.sell = sellKeys(this);
     this.setLook({});
@@ -339,6 +341,7 @@ class App {
   drawDesk(isNew) {
     const { state, desk } = this, offers = state.offers.map(([name, command]) => ({ name, act: () => { desk.close(); this.do(command); } }));
     desk.decimals = state.decimals;
+    if (this.closing.onState(state, isNew)) return this.sell.bar();
     if (isNew && state.sheet) desk.sheet(state.sheet, offers[0]);
     else if (isNew && offers.length > 1 && this.isOwn) desk.menu(state.word, () => offers, { wide: true });
     this.sell.bar();

@@ -62,8 +62,8 @@ _SCREEN_PARAMETER: Final = "screen"
 _RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
 SCRIPTS: Final = (
-    *("actions", "card", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "orders", "page", "quantity"),
-    *("sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
+    *("actions", "card", "closing", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "orders", "page"),
+    *("quantity", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
 )
 FILES: Final = {
     "/": "page.html",

@@ -101,10 +101,16 @@ export const TEXTS = {
       matches: _("That is as expected."),
       short: (amount) => _("That is {amount} less than expected.", { amount }),
       over: (amount) => _("That is {amount} more than expected.", { amount }),
-      ask: _("Close the day? This cannot be undone."),
+      ask: _("End the shift? This cannot be undone."),
       again: _("Count again"),
-      close: _("Yes, close the day"),
+      close: _("End shift"),
     },
+  },
+  closing: {
+    next: _("Continue"),
+    ask: _("Shift ended. If it was the last one tonight, close the night."),
+    stayOpen: _("Keep the night open"),
+    print: _("Print Z report"),
   },
   closeNight: _("Close the night"),
   wristbands: {

@@ -254,7 +254,7 @@ def close_day(anna, bar):
     anna.touch("More", "Drawer", "Count and close")
     anna.key_in(money(accounts.drawer))
     anna.reads("That is as expected.")
-    anna.touch("Yes, close the day")
+    anna.touch("End shift")
     report = bar.reader.program.until("report")
     anna.reads("Counted")
     anna.inspect()

@@ -24,6 +24,7 @@ from tests.system.deployment import (
     start_settlement,
 )
 from tests.system.inspected_screen import Gallery, InspectedScreen
+from tests.system.network_printer import NetworkPrinter
 
 pytestmark = pytest.mark.full
 PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"
@@ -42,6 +43,32 @@ def return_deposits(staff, till):
     staff.reads("Give back EUR 3.00 in cash.")
 
 
+def count(staff, till, amount):
+    """Count the drawer and pass the Z report, which is returned."""
+    staff.touch("More", "Drawer", "Count and close")
+    staff.type(amount)
+    staff.touch("OK", "End shift")
+    report = till.program.until("report")
+    staff.touch("Continue")
+    return report
+
+
+def close_after_second_shift(staff, till, printer):
+    staff.touch("Keep the night open")
+    assert till.request("float 50")["night"] == 1
+    staff.reads("EUR 50.00 is in the drawer.")
+    assert count(staff, till, "50")["z"] == 2
+    printer.paper("Z 2")
+    staff.touch("Print Z report")
+    printer.paper("Z 2")
+    staff.reads("Z report 2 is being printed.")
+    staff.inspect()
+    staff.page.touch(".keys .key")  # "Close night 1", which the panel has too.
+    assert till.program.until("closed")["night"] == 1
+    staff.sees("plain", "NIGHT CLOSED")
+    staff.reads("Return deposit")
+
+
 def takings(ledger):
     return json.loads(run_ok(SETTLEMENT, "takings", "--dir", ledger, "--json"))
 
@@ -53,7 +80,8 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     gateway = enrol(office, "Gate", "gateway")
     gate = stack.enter_context(start_gateway(gateway, port_of(stack.enter_context(start_settlement(ledger)))))
     till = Reader(enrol(office, "Entrance", "till"), stack)
-    till.start(peer_option(gate), "--screen=0")
+    printer = NetworkPrinter(stack)
+    till.start(peer_option(gate), "--screen=0", printer.option)
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
     gallery = Gallery(screenshots and Path(screenshots) / "till")
@@ -63,9 +91,10 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     staff.reads("Return deposit")
     return_deposits(staff, till)
 
-    report = till.request("count 117", "report")
+    report = count(staff, till, "117")
     assert (report["back"], report["deposits_minor"], report["credits_minor"]) == (4, -900, 0)
     assert report["drawer"]["difference_minor"] == 0
+    close_after_second_shift(staff, till, printer)
     assert not any(gallery.problems.values())
 
     eventually(lambda: ledger_report(ledger)["accounts"].get("top_up_cash") == 2000)

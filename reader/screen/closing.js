@@ -1,0 +1,62 @@
+// The guided end of a shift: count the drawer, read the Z report, then close the night or leave it open.
+// `app` is the App of page.js.
+import { money, toMinor } from "./money.js";
+import { TEXTS } from "./texts.js";
+import { fetchJson } from "./wire.js";
+
+export class Closing {
+  constructor(app) {
+    this.app = app;
+    this.isCounted = false; // True from the count until the question about the night is answered or left.
+  }
+
+  // Ask for the cash in the drawer, and confirm it before ending the shift, which cannot be undone.
+  count() {
+    const { desk } = this.app, { confirm } = TEXTS.drawer;
+    desk.ask(TEXTS.ask.count, "amount", TEXTS.ok, async (counted) => {
+      const drawer = await fetchJson("/drawer"), difference = drawer ? toMinor(counted) - drawer.expected_minor : 0;
+      const verdict = !drawer ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
+      desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
+        { name: confirm.again, act: () => { desk.close(); this.count(); } },
+        { name: confirm.close, act: () => this.endShift(counted) },
+      ], { wide: true });
+    });
+  }
+
+  endShift(counted) {
+    this.app.desk.close();
+    this.app.do(`count ${counted}`);
+    this.isCounted = true;
+  }
+
+  // Follow a state of the reader. Return true if it is the count's Z report, which is then on the desk.
+  onState({ sheet, offers: [print], night: { step } }, isNew) {
+    const { desk } = this.app;
+    if (!this.isCounted || !isNew) return false;
+    if (step?.[1] !== "close") { // The count was refused, or the night needs no closing any more.
+      desk.close();
+      this.isCounted = false;
+    }
+    if (!this.isCounted || !sheet) return false;
+    desk.close(); // A printer fault repeats the report.
+    this.askAboutNight(step, print);
+    desk.sheet(sheet, { name: TEXTS.closing.next, act: () => desk.leave() });
+    this.isCounted = true;
+    return true;
+  }
+
+  // `close` and `print` are the reader's offers, as [label, command]. Without a printer there is no `print`.
+  askAboutNight([label, close], print) {
+    const { app } = this, { desk } = app;
+    desk.menu(TEXTS.closing.ask, () => [
+      { name: label, act: () => { desk.close(); app.do(close); } },
+      { name: TEXTS.closing.stayOpen, act: () => { desk.close(); app.dismiss(); } },
+      ...(print ? [{ name: TEXTS.closing.print, act: () => app.do(print[1]) }] : []),
+    ], { wide: true });
+  }
+
+  // Called when the selling view returns.
+  end() {
+    this.isCounted = false;
+  }
+}
