@@ -5,16 +5,16 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable, Iterator
-from typing import Final
 
 import pytest
 from hypothesis import settings
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from tests.system.postgres import Server, postgres
 
-# Set in CI, where a missing prerequisite must fail the test instead of skipping it.
-SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"
+pytest.register_assert_rewrite("tests.support")
+
+from tests.support.prerequisites import unless_system  # noqa: E402
+from tests.support.settlement.postgres import Server, postgres  # noqa: E402
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
@@ -43,15 +43,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Exclude the collected tests, which live until exit, from garbage collection."""
     freeze_loaded_objects()
-
-
-def unless_system(*, has: bool, lacking: str) -> None:
-    """Skip the test, or fail it in CI, if a prerequisite is missing. `lacking` is the message."""
-    if has:
-        return
-    if os.environ.get(SYSTEM_TESTS_REQUIRED):
-        pytest.fail(f"{lacking}; {SYSTEM_TESTS_REQUIRED} is set, so this test must run here", pytrace=False)
-    pytest.skip(f"{lacking}; continuous integration runs this test")
 
 
 @pytest.fixture(scope="session")

@@ -10,11 +10,11 @@ from typing import Final
 
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.menu import OFTEN, products
-from tests.programs import Program
-from tests.still_page import still_page
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.scripted_page import still_page
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.programs import Program
+from tests.support.register.price_lists import OFTEN, products
 
 OUTPUT: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000

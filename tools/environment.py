@@ -83,7 +83,7 @@ def install_libraries(environment: Path) -> None:
         [*locked, *wheels, "-r", LIBRARIES_LOCK],
         error_message=f"pip could not install {LIBRARIES_LOCK}; {INDEX_NEEDED}",
     )
-    target = f"--target={environment / 'released'}"  # Only released versions import from there; see tests/released.py.
+    target = f"--target={environment / 'released'}"  # For released versions only; see tests/support/releases.py.
     run([*locked, *wheels, target, "-r", RELEASED_LOCK], error_message=f"pip could not install {RELEASED_LOCK}")
 
 

@@ -26,7 +26,7 @@ from tests.crash.ledger_lives import LedgerLives  # noqa: E402
 from tests.crash.own_lives import OwnLives  # noqa: E402
 from tests.crash.replica_lives import ReplicaLives  # noqa: E402
 from tests.crash.sweep import DiskDefect, Lives, SweepResult, failures, power_cuts, power_cuts_in_recovery  # noqa: E402
-from tests.factory import Venue  # noqa: E402
+from tests.support.factory import Venue  # noqa: E402
 
 FATES = list(Fate)
 RESULT = HERE / "result.json"

@@ -32,7 +32,7 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from tests.factory import EnrolledDevice, Venue
+from tests.support.factory import EnrolledDevice, Venue
 
 WARM_UP_S: Final = 1.0
 MEASURED_S: Final = 1.0

@@ -27,8 +27,10 @@ from mesh.core.kinds import Role  # noqa: E402
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
 from mesh.shell.storage.verify import verify_store  # noqa: E402
 from mesh.testing.virtual.authority import VenueAuthority  # noqa: E402
-from tests.programs import Program  # noqa: E402
-from tests.system.bars import (  # noqa: E402
+from tests.support.network.lan import Host, Lan, lan  # noqa: E402
+from tests.support.processes.nodes import NODE, Enrolled  # noqa: E402
+from tests.support.processes.programs import Program  # noqa: E402
+from tests.support.processes.readers import (  # noqa: E402
     Bar,
     clone,
     enrol_bar,
@@ -42,8 +44,6 @@ from tests.system.bars import (  # noqa: E402
     stored_tap_ids,
     until_converged,
 )
-from tests.system.lan import Host, Lan, lan  # noqa: E402
-from tests.system.processes import NODE, Enrolled  # noqa: E402
 
 NODES: Final = 12
 IDLE_S: Final = 60.0

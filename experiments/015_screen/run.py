@@ -19,9 +19,9 @@ from typing import Final
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.chromium import Chromium, Page
-from tests.programs import Program, free_udp_port, run
-from tests.system.wristbands import until_gone
+from tests.support.browser.chromium import Chromium, Page
+from tests.support.hardware.wristbands import until_gone
+from tests.support.processes.programs import Program, free_udp_port, run
 
 ROUNDS: Final = 5
 DECISIONS: Final = 100

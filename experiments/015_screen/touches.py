@@ -14,11 +14,11 @@ from typing import Final
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.engines import ENGINES, open_tab
-from tests.fingers import Fingers
-from tests.menu import products
-from tests.system.commands import CATALOGUE
-from tests.system.deployment import Reader, create_office, enrol, publish_list
+from tests.support.browser.engines import ENGINES, open_tab
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CATALOGUE
+from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+from tests.support.register.price_lists import products
 
 PRODUCTS: Final = 300
 SIZE: Final = (1024, 768)

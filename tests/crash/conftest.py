@@ -9,7 +9,7 @@ import pytest
 from mesh.core.kinds import Role
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.testing.disk import DiskVfs, simulated_disk
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 
 @pytest.fixture

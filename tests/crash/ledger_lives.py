@@ -20,7 +20,7 @@ from mesh.core.kinds import Role
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import DurabilityViolation, require
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 CHECKPOINT_PAGES: Final = 16
 State: TypeAlias = tuple[object, ...]

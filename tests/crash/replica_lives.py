@@ -19,8 +19,8 @@ from mesh.replication.frontier import Frontier
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import DurabilityViolation, require
-from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.harness import TICK_S, Mote, Puppet, World, runs_of
+from tests.support.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.replication.network import TICK_S, MemoryHost, Puppet, World, runs_of
 
 CHECKPOINT_PAGES: Final = 8
 ROUNDS_MAX: Final = 200
@@ -51,7 +51,7 @@ ARRIVALS: Final = [
 """Delivery order as (log, first seq, last seq). Detached segments and a fork's tip precede their ancestors."""
 
 
-class StoredMote(Mote):
+class StoredHost(MemoryHost):
     """A node that writes each event's effects to replica.db in one transaction."""
 
     def __init__(self, world: World, device: EnrolledDevice, disk: BatchStore) -> None:
@@ -110,24 +110,24 @@ def _write_run(store: BatchStore, accepted: Accepted) -> None:
     store.append_batch(run, accepted.branch, verified=accepted.signatures_verified)
 
 
-def feed(mote: Mote) -> None:
+def feed(host: MemoryHost) -> None:
     """Deliver `ARRIVALS` to a node in order."""
-    peer = Puppet(mote, BACKUP)
-    authors = {log.log_id: Puppet(mote, log.device) for log in (PLAIN, LATE, FORKED)}
+    peer = Puppet(host, BACKUP)
+    authors = {log.log_id: Puppet(host, log.device) for log in (PLAIN, LATE, FORKED)}
     for log, first, last in ARRIVALS:
         authors[log.log_id].send_run(runs_of(log, first, last)[0])
-        while mote.questions:
-            mote.answer()
+        while host.questions:
+            host.answer()
     peer.leave()
 
 
-def _until_equal(mote: StoredMote, digest: bytes) -> None:
+def _until_equal(host: StoredHost, digest: bytes) -> None:
     """Deliver messages and advance time until the node has caught up with the peer."""
     for _ in range(ROUNDS_MAX):
-        mote.world.settle()
-        if mote.node.frontier.digest() == digest:
+        host.world.settle()
+        if host.node.frontier.digest() == digest:
             return
-        mote.world.tick(TICK_S)
+        host.world.tick(TICK_S)
     raise DurabilityViolation("not everything came back from the peer")
 
 
@@ -159,34 +159,34 @@ class ReplicaLives:
         try:
             store._db.execute(f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}").fetchall()
             store.check()
-            mote = StoredMote(World(seed=1), COURIER, store)
-            mote.restore()
-            require(mote.node.frontier.digest() in self._digests, "a state in which the node never was")
+            host = StoredHost(World(seed=1), COURIER, store)
+            host.restore()
+            require(host.node.frontier.digest() in self._digests, "a state in which the node never was")
             self.opening_operations = self.vfs.disk.operations
             if works:
-                self._fill(mote)
+                self._fill(host)
             else:
                 self.vfs.disk.cut_power()
         finally:
             with suppress(StorageError) if self.vfs.disk.is_off else nullcontext():
                 store.close()
 
-    def _fill(self, mote: StoredMote) -> None:
+    def _fill(self, host: StoredHost) -> None:
         try:
             if self._lives == 1:
-                feed(mote)
-                numbers = [number for number, _, _ in mote.disk.unverified(0, 3)]
-                with mote.disk.transaction():
-                    mote.disk.mark_verified(numbers)
+                feed(host)
+                numbers = [number for number, _, _ in host.disk.unverified(0, 3)]
+                with host.disk.transaction():
+                    host.disk.mark_verified(numbers)
             else:
-                peer = mote.world.join(BACKUP)
+                peer = host.world.join(BACKUP)
                 feed(peer)
-                mote.world.motes.append(mote)
-                mote.world.connect(mote, peer)
+                host.world.hosts.append(host)
+                host.world.connect(host, peer)
                 everything = peer.node.frontier.digest()
-                _until_equal(mote, everything)
-                again = StoredMote(World(), COURIER, mote.disk)
+                _until_equal(host, everything)
+                again = StoredHost(World(), COURIER, host.disk)
                 again.restore()
                 require(again.node.frontier.digest() == everything, "what came back is not in the store")
         finally:
-            self._digests |= mote.digests
+            self._digests |= host.digests

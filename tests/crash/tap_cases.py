@@ -28,7 +28,7 @@ from reader.orders.intent import OpenIntent
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Cancel, Green, NotServed, Screen, Served, TapNotice
 from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, InitialState, Life
-from tests.factory import NO_DOCUMENT, LogWriter
+from tests.support.factory import NO_DOCUMENT, LogWriter
 
 SALE_MINOR: Final = 650
 OTHER_MINOR: Final = 300

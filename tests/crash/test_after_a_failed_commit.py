@@ -17,10 +17,10 @@ from mesh.shell.storage import own_logs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure
-from tests.factory import LogWriter, Venue
-from tests.harness import runs_of
-from tests.programs import Program
-from tests.system.processes import APPENDER, LOOPBACK, Enrolled
+from tests.support.factory import LogWriter, Venue
+from tests.support.processes.nodes import APPENDER, LOOPBACK, Enrolled
+from tests.support.processes.programs import Program
+from tests.support.replication.network import runs_of
 
 
 def fail_once(disk: Disk) -> None:
@@ -85,7 +85,7 @@ def test_full_disk_exits_with_code_4_and_loses_no_acknowledged_entry(
     bar = Enrolled(Venue(), tmp_path, "bar A", Role.READER)
     limited = (require_program("prlimit"), "--fsize=300000", "--")
     options = ("--dir", str(bar.directory), "--zone", "north", "--json", "--no-mdns", *LOOPBACK)
-    with Program("tests.system.inside:enter", *limited, APPENDER, *options) as program:
+    with Program("tests.support.processes.wrapper:enter", *limited, APPENDER, *options) as program:
         with pytest.raises(AssertionError, match="disk write failed"):
             program.until("a line that it never says")
         assert program.wait() == 4

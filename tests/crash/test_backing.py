@@ -19,8 +19,8 @@ from mesh.limits import REPLICA_SYNC_S
 from mesh.shell.storage.replica import Heights, Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from tests.factory import LogWriter, Venue
-from tests.harness import runs_of
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.network import runs_of
 
 _Result = TypeVar("_Result")
 STEP: Final = 4

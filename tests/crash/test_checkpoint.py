@@ -14,11 +14,20 @@ from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE
 from mesh.testing.disk import Disk, Error, Fate
-from tests.checkpointed import OBSERVER, SAVE_S, deliver, observe, office_log, run_virtually, runtime, voucher_logs
 from tests.crash.sweep import assert_no_violations, failures, power_cuts, require
-from tests.factory import LogWriter, Wristband
-from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE
+from tests.support.devices.checkpoints import (
+    OBSERVER,
+    SAVE_S,
+    deliver,
+    observe,
+    office_log,
+    run_virtually,
+    runtime,
+    voucher_logs,
+)
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import BARS, TILL, VENUE
+from tests.support.replication.network import runs_of
 
 NEVER = 10**9
 

@@ -23,9 +23,9 @@ from mesh.shell.storage.quarantine import NothingToQuarantine, SalvageCounts, qu
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.lock import StoreInUse
-from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.ondisk.reading import OWN, REPLICA, describe
-from tests.programs import run
+from tests.support.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.processes.programs import run
 
 FIXTURE: Final = Path(__file__).parents[1] / "ondisk" / "001_first_venue"
 PAGE_BYTES: Final = 4096

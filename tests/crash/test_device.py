@@ -20,7 +20,7 @@ from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from reader.orders.intent import Intent, IntentDraft, OpenIntent
 from reader.program.journal import DeviceJournal, open_journal
 from reader.tap.checkout import abort_transaction, commit_transaction, drop_intent_transaction, intent_transaction
-from tests.factory import NO_DOCUMENT, EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import NO_DOCUMENT, EnrolledDevice, LogWriter, Venue, Wristband
 
 CUTS_APART = 9
 

@@ -12,8 +12,8 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import ShopOrderRequest
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from tests.factory import Venue
-from tests.stocked import Office, Register, offered
+from tests.support.factory import Venue
+from tests.support.register.stock import Office, Register, offered
 
 VENUE = Venue("Stock")
 ORDERS = [ShopOrderRequest(f"web-{number}", "Bar A", "Beer", 2) for number in range(3)]

@@ -17,7 +17,7 @@ from mesh.testing.disk import Disk, DiskVfs, Error, Fate
 from reader.chips.timing import Chip
 from tests.crash.bar_lives import Bar, InitialState, nothing, prepare_venue
 from tests.crash.tap_cases import Case, CrashState, FollowUp, Tap
-from tests.tiers import first_is_quick
+from tests.support.tiers import first_is_quick
 
 SMALL: Final = Chip.NTAG215
 CHIPS: Final = {Chip.NTAG424: 106, SMALL: 24}

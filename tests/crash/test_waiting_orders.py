@@ -12,8 +12,8 @@ from reader.chips.timing import Chip
 from reader.tap.commands import NewOrder, VoidLastSale
 from reader.tap.events import Balance, Green, TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
-from tests.counter import greens, notices
 from tests.crash.bar_lives import ANSWER_S, START_MINOR, Bar, Life, prepare_venue
+from tests.support.register.checkout import greens, notices
 
 LYING_S = 3.0
 

@@ -28,8 +28,8 @@ from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_
 from mesh.views.config.document import VenueConfigView
 from mesh.views.wristbands.evidence import verify_proof
 from reader.card import BlankWristband, ValidWristband, is_child, read_card
-from tests.factory import EnrolledDevice, seal
 from tests.fuzz.targets import ACK_BATCH, RECEIPT, WORLD, A, B, Target
+from tests.support.factory import EnrolledDevice, seal
 from tests.vectors.make import BAR_A, BAR_B, SETTLEMENT, TILL, VENUE, payload_of, resigned
 
 _AUTHORITY: Final = VENUE._key

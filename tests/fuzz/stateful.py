@@ -33,9 +33,9 @@ from mesh.replication.messages import (
 )
 from mesh.replication.node import Node
 from mesh.replication.session import Session, SessionState
-from tests.factory import LogWriter
 from tests.fuzz.targets import WORLD, Target
-from tests.harness import MemoryStore
+from tests.support.factory import LogWriter
+from tests.support.replication.network import MemoryStore
 from tests.vectors.make import BAR_A, BAR_B, COURIER, STRANGER, VENUE, messages
 
 _HELLO: Final = encode_message(Hello(VENUE.root.venue_id, "north", bytes(32)))

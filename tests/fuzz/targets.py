@@ -96,7 +96,8 @@ from mesh.limits import FRAME_BYTES_MAX
 from mesh.replication.messages import decode_message, encode_message
 from mesh.views.wristbands.evidence import make_proof, verify_proof
 from reader.bank_cards import caisse_ap
-from tests.vectors.fiscal_marks import OUTAGE, RECORD, mark_about
+from tests.support.fiscal.acknowledgements import RECORD, mark_about
+from tests.vectors.fiscal_marks import OUTAGE
 from tests.vectors.make import BAR_A, SETTLEMENT, TILL, VENUE, World, messages
 
 WORLD: Final = World()

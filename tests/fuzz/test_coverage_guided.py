@@ -8,8 +8,8 @@ import pytest
 
 from mesh.core.codec import encode
 from mesh.limits import FRAME_BYTES_MAX
-from tests.conftest import unless_system
 from tests.fuzz.catalogue import CORPUS, TARGETS, corpus_of, cost, inputs_of
+from tests.support.prerequisites import unless_system
 from tools import fuzz
 
 INPUTS_IN_EVERY_RUN = 100_000

@@ -16,8 +16,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import HOPS_MAX, WANT_RETRY_S
 from mesh.replication import messages
 from mesh.replication.frontier import DetachedSegment, LogSummary
-from tests.factory import LogWriter, Venue
-from tests.harness import Puppet, World, runs_of
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.network import Puppet, World, runs_of
 
 VENUE: Final = Venue("Hostile")
 SELF, FRIEND = VENUE.device("this one", Role.READER), VENUE.device("friend", Role.COURIER)
@@ -107,35 +107,35 @@ def test_node_survives_whatever_enrolled_peers_say_and_still_serves_its_friends(
     steps: list[tuple[int, messages.Message]],
 ) -> None:
     world = World()
-    mote = world.join(SELF)
-    log = mote.open_log()
-    peers = [Puppet(mote, device) for device in (*ROGUES, *ROGUES)]
+    host = world.join(SELF)
+    log = host.open_log()
+    peers = [Puppet(host, device) for device in (*ROGUES, *ROGUES)]
     for choice, message in steps:
         if choice < len(peers):
             if not peers[choice].connected:
-                peers[choice] = Puppet(mote, ROGUES[choice % 2])
+                peers[choice] = Puppet(host, ROGUES[choice % 2])
             peers[choice].say(message)
-        elif choice == 4 and mote.questions:
-            mote.answer()
+        elif choice == 4 and host.questions:
+            host.answer()
         elif choice == 5:
             world.tick(WANT_RETRY_S / 2)
         else:
-            mote.append(log, 99, b"sold")
+            host.append(log, 99, b"sold")
         for peer in peers:
             peer.heard()
-    while mote.questions:
-        mote.answer()
-    assert set(mote.contested) <= {version.log_id for version in LOGS if version.head_seq > 2}
-    for state in mote.node.frontier.logs.values():
+    while host.questions:
+        host.answer()
+    assert set(host.contested) <= {version.log_id for version in LOGS if version.head_seq > 2}
+    for state in host.node.frontier.logs.values():
         held = [b for b in state.branches.values() if b.attached]
         segments = [segment for branch in held for segment in state.path(branch, 0, branch.head.seq)]
-        assert mote.store.read(state.log_id, segments)
+        assert host.store.read(state.log_id, segments)
     friend = world.join(FRIEND)
     for peer in peers:
         peer.leave()
-    world.connect(mote, friend)
+    world.connect(host, friend)
     world.heal()
     assert set(log.entries) <= friend.store.everything()
-    attached = {b.head.id for s in mote.node.frontier.logs.values() for b in s.branches.values() if b.attached}
+    attached = {b.head.id for s in host.node.frontier.logs.values() for b in s.branches.values() if b.attached}
     theirs = {b.head.id for s in friend.node.frontier.logs.values() for b in s.branches.values() if b.attached}
     assert attached <= theirs

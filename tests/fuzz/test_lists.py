@@ -13,7 +13,7 @@ from mesh.spreadsheets.devices import read_device_list
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
-from tests.workbooks import parts_of, workbook, zipped
+from tests.support.workbooks import parts_of, workbook, zipped
 
 READERS = (
     lambda data: read_prices(data, Currency("EUR", 2)),

@@ -17,8 +17,8 @@ from mesh.limits import (
     LINKS_MAX,
     OUTBOX_BYTES_MAX,
 )
-from tests.factory import LogWriter
-from tests.hostile.scene import Scene, hello, runs, scene
+from tests.support.factory import LogWriter
+from tests.support.replication.hostile_peers import Scene, hello, runs, scene
 
 PART_BYTES = 64 * 1024
 

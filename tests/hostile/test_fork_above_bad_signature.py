@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind
-from tests.factory import LogWriter
-from tests.hostile.scene import Scene, runs, scene
+from tests.support.factory import LogWriter
+from tests.support.replication.hostile_peers import Scene, runs, scene
 
 
 def rogue_log(at: Scene, *, forged: int) -> tuple[LogWriter, LogWriter, LogWriter]:

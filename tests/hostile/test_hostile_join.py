@@ -19,7 +19,7 @@ from mesh.shell.join.client import WrongOffice
 from mesh.shell.join.stream import ConnectionLost, JoinStream, device_context
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.join_codes import open_office
-from tests.joining import LOOPBACK, PATIENCE_S, impostor, make_event, open_for_joining, wire_to
+from tests.support.devices.joining import LOOPBACK, PATIENCE_S, impostor, make_event, open_for_joining, wire_to
 
 
 async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:

@@ -19,8 +19,8 @@ from mesh.replication import messages
 from mesh.shell.devices.notices import DownloadPlanned
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
-from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.hostile.scene import RawLink, Scene, hello, runs, scene
+from tests.support.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.replication.hostile_peers import RawLink, Scene, hello, runs, scene
 
 pytestmark = pytest.mark.proves("M7")
 

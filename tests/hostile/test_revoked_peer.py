@@ -16,7 +16,7 @@ from mesh.replication.messages import Bye, Want
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.link import Link
 from mesh.shell.net.tls import client_context
-from tests.hostile.scene import RawLink, hello, scene
+from tests.support.replication.hostile_peers import RawLink, hello, scene
 
 pytestmark = pytest.mark.proves("M7")
 

@@ -10,8 +10,8 @@ from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.tap_body import AbortBody
 from mesh.shell.devices.device import Device, open_device
-from tests.factory import LogWriter, Venue
-from tests.hostile.scene import OWN_ENTRIES, ZONE, Scene, runs, scene
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.hostile_peers import OWN_ENTRIES, ZONE, Scene, runs, scene
 
 
 async def stolen(at: Scene, seq: int, entries: int) -> LogWriter:

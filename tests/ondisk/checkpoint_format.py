@@ -29,7 +29,7 @@ from mesh.replication.node import Node
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile
 from mesh.views.device_views import DeviceViews
-from tests.ondisk.event import unpack_event
+from tests.support.processes.event import unpack_event
 
 CORPUS = Path(__file__).parent / "checkpoint_corpus"
 FORMATS = Path(__file__).parent / "checkpoint_formats"

@@ -21,9 +21,7 @@ from cryptography.hazmat.primitives import serialization
 from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
-from mesh.core.chain import validate_batch
 from mesh.core.codec import encode
-from mesh.core.entry import NO_PREV
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.supplement import Supplement
@@ -33,9 +31,10 @@ from mesh.views.wristbands.evidence import make_proof
 from reader.orders.intent import IntentDraft
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.state import RegisterState, SignIns
-from tests.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
-from tests.harness import runs_of
 from tests.ondisk.reading import DEVICE, LEDGER, OWN, REPLICA, ROOT, describe
+from tests.support.devices.replicas import put
+from tests.support.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
 
 HERE: Final = Path(__file__).parent
 
@@ -112,15 +111,6 @@ class SampleLogs:
             )
             rows.append((body.tap_id, encode([order, committed, draft.to_intent(band.sealed).encode()])))
         return rows
-
-
-def put(store: BatchStore, log: LogWriter, first: int, last: int, branch: int = 0, parent: int | None = None) -> None:
-    """Store part of a log as one batch. A nonzero branch without a parent is a detached segment."""
-    batch = validate_batch(log.log_id, log.entries[first : last + 1])
-    store.add_log(log.log_id, log.entries[0])
-    prev = log.ids[first - 1] if first else NO_PREV
-    store.add_branch(log.log_id, branch, first, prev, parent=parent, attached=branch == 0 or parent is not None)
-    store.append_batch(batch, branch, verified=branch == 0)
 
 
 def write_own(path: Path, sample: SampleLogs) -> BatchStore:

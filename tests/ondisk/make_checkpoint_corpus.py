@@ -24,11 +24,12 @@ from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.wristband_record import key_id, record_hash
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
-from tests import checkpointed, night_event
-from tests.factory import LogWriter, Wristband
 from tests.ondisk.checkpoint_format import CORPUS
-from tests.ondisk.event import unpack_event
-from tests.property.card_evenings import BARS, TILL, VENUE, evenings
+from tests.support.devices import checkpoints
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
+from tests.support.night import event as night_event
+from tests.support.processes.event import unpack_event
 
 UNKNOWN_KIND = 999
 
@@ -101,7 +102,7 @@ def incidents():
     torn.sell(second, 100)
     torn.sell(rival, 200)
 
-    office = checkpointed.office_log([VENUE.revocation(BARS[0], (first, 100))])
+    office = checkpoints.office_log([VENUE.revocation(BARS[0], (first, 100))])
     taps = frozenset({second.ids[1][:16], bytes(16)})
     ruling = CaseDecision(cloned.card, consumed, 1, CaseAction.UNBLOCK, first.ids[1][:16], 1, 300, 5000, taps, taps)
     office.append(ruling.kind, ruling.encode())
@@ -110,22 +111,22 @@ def incidents():
         Kind.FORK_PROOF, prove_fork(second.entries[0], second.entries[-1], rival.entries[-1], VENUE.root).body
     )
     office.append(UNKNOWN_KIND, b"")
-    requests, gateway = LogWriter(TILL, Lane.CONTROL), checkpointed.gateway_log([till, first])
+    requests, gateway = LogWriter(TILL, Lane.CONTROL), checkpoints.gateway_log([till, first])
     _approve_payouts(replacement, requests, gateway)
-    sign, certificate = checkpointed.SERVICE.sign, checkpointed.SERVICE.certificate.der
+    sign, certificate = checkpoints.SERVICE.sign, checkpoints.SERVICE.certificate.der
     for log in (till, first):
         count = len(log.entries)
         fields = (log.log_id, log.head_seq, log.head_id, count, 0, count, 0, (), bytes(16), certificate)
         gateway.append(Kind.RECEIPT, sign_acknowledgement(sign, Acknowledgement(*fields)))
-    telemetry = checkpointed.telemetry_log()
+    telemetry = checkpoints.telemetry_log()
     telemetry.append(Kind.CONFIRMATION, encode_confirmation({key_id(BARS[0].public_key): [1, 2]}))
-    logs = [till, requests, first, second, rival, *checkpointed.voucher_logs(), office, gateway, telemetry]
+    logs = [till, requests, first, second, rival, *checkpoints.voucher_logs(), office, gateway, telemetry]
     return [as_history(VENUE, logs)]
 
 
 def _approve_payouts(band, requests, gateway):
     """Request and grant two approvals, and release the second."""
-    service = checkpointed.SERVICE
+    service = checkpoints.SERVICE
     for attempt in (0, 1):
         approval = Approval(band.card, record_hash(band.sealed)[:16], key_id(TILL.public_key), bytes(4), attempt, 900)
         requests.append(Kind.CHECK_REQUEST, CheckRequest(band.card, approval.subject, next(iter(Limit))).encode())

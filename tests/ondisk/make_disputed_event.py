@@ -10,12 +10,20 @@ import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.ondisk.event import Event, wait_until
 from tests.ondisk.make_event import dump_database, save
-from tests.released import unpack
-from tests.system.deployment import HOST, Reader, peer_option, port_of, start_gateway, start_settlement, use_database
-from tests.system.network_printer import NetworkPrinter
-from tests.system.postgres import postgres
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.processes.deployment import (
+    HOST,
+    Reader,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+    use_database,
+)
+from tests.support.processes.event import Event, wait_until
+from tests.support.releases import unpack
+from tests.support.settlement.postgres import postgres
 
 DEVICES = {
     "settlement": ("settlement", "settlement"),

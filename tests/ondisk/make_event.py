@@ -14,11 +14,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.request import urlopen
 
-from tests.ondisk.event import Event, phone_address, wait_until
-from tests.programs import Program
-from tests.released import unpack
-from tests.system.postgres import postgres
-from tests.system.test_fiscal import COMPANY, TRIAL
+from tests.support.fiscal.processes import COMPANY, TRIAL
+from tests.support.processes.event import Event, phone_address, wait_until
+from tests.support.processes.programs import Program
+from tests.support.releases import unpack
+from tests.support.settlement.postgres import postgres
 
 CASHIER_PIN = "4711"
 LISTS = {

@@ -9,10 +9,10 @@ import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.ondisk.event import Event
-from tests.programs import Program
-from tests.released import unpack
-from tests.system.commands import TAPMESH
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.event import Event
+from tests.support.processes.programs import Program
+from tests.support.releases import unpack
 
 ARCHIVE = Path(__file__).parent / "events" / "68aeeda-miscounted"
 ANNA, BERT = "4711", "4712"

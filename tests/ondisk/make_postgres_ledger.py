@@ -11,9 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from gateway.settlement.postgres.schema import SCHEMA_VERSION
-from tests.ondisk.event import unpack_event
-from tests.system.deployment import use_database
-from tests.system.postgres import postgres
+from tests.support.processes.deployment import use_database
+from tests.support.processes.event import unpack_event
+from tests.support.settlement.postgres import postgres
 
 
 def main():

@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest
 from mesh.entries.wristband_record import record_hash
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 EPOCH: Final = b"an old ledger..."
 

@@ -16,7 +16,7 @@ from tests.ondisk.checkpoint_format import (
     read_corpus,
     read_newest_format,
 )
-from tests.ondisk.event import unpack_event
+from tests.support.processes.event import unpack_event
 
 NEW_FORMAT = "run `python -m tests.ondisk.checkpoint_format`, and commit what it writes"
 EXTEND = f"Add a history with `make_checkpoint_corpus.py`. Then {NEW_FORMAT}."

@@ -17,11 +17,18 @@ import psycopg
 import pytest
 
 from mesh.views.wristbands.number import wristband_number
-from tests.closing_night import tapmesh
-from tests.ondisk.event import unpack_event, wait_until
-from tests.ondisk.test_released_events import assert_includes
-from tests.programs import unwrap
-from tests.system.deployment import Reader, peer_option, port_of, start_gateway, start_settlement, use_database
+from tests.support.night.closing import tapmesh
+from tests.support.processes.deployment import (
+    Reader,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+    use_database,
+)
+from tests.support.processes.event import unpack_event, wait_until
+from tests.support.processes.programs import unwrap
+from tests.support.releases import assert_includes
 
 BALANCES = [10_000, 5000 - 200, 4000 - 650, 6000 - 3900, 2000 - 300, 3000 - 800 - 1200]
 ACCOUNTS = {

@@ -21,8 +21,8 @@ import pytest
 
 from gateway.settlement.database import DATABASE_FILE
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from tests.ondisk.event import Event
 from tests.ondisk.make_miscounted_event import ARCHIVE
+from tests.support.processes.event import Event
 
 
 @pytest.fixture

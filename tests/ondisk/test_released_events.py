@@ -12,27 +12,16 @@ import pytest
 from gateway.fiscal.export import check_export
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from mesh.shell.identity.keys import load_identity
-from tests.ondisk.event import phone_address, unpack_event, wait_until
-from tests.system.deployment import use_database
-from tests.system.postgres import postgres
+from tests.support.processes.deployment import use_database
+from tests.support.processes.event import phone_address, unpack_event, wait_until
+from tests.support.releases import assert_includes
+from tests.support.settlement.postgres import postgres
 
 
 @pytest.fixture(params=["68aeeda", "73e99c44"])
 def event(request, tmp_path):
     with unpack_event(request.param, tmp_path) as unpacked:
         yield unpacked
-
-
-def assert_includes(current, recorded, path):
-    """Compare JSON values, allowing only for keys that later versions add."""
-    if isinstance(recorded, dict):
-        for key, value in recorded.items():
-            assert_includes(current[key], value, f"{path}.{key}")
-    elif isinstance(recorded, list):
-        for index, pair in enumerate(zip(current, recorded, strict=True)):
-            assert_includes(*pair, f"{path}[{index}]")
-    else:
-        assert current == recorded, path
 
 
 def test_reports_are_those_of_the_released_version(event):

@@ -5,18 +5,21 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.ondisk.event import wait_until
-from tests.programs import run, run_ok
-from tests.released import EARLY_RELEASES, unpack
-from tests.system.commands import TAPMESH, VENUE
-from tests.system.deployment import Reader, ledger_report, peer_option, port_of, start_gateway, start_settlement
+from tests.support.fiscal.processes import is_acknowledged
+from tests.support.processes.commands import TAPMESH, VENUE
+from tests.support.processes.deployment import (
+    Reader,
+    ledger_report,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+)
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run, run_ok
+from tests.support.releases import EARLY_RELEASES, unpack
 
 DEVICES = {"ledger": ("settlement",), "gateway": ("gateway",), "near": ("reader", "till"), "far": ("reader",)}
-
-
-def is_acknowledged(bar):
-    logs = json.loads(run_ok(TAPMESH, "status", bar, "--json"))["own"]["logs"]
-    return all(log["receipt_seq"] == log["head_seq"] for log in logs if log["lane"] == "MONEY")
 
 
 @pytest.mark.full

@@ -3,8 +3,8 @@ from contextlib import nullcontext
 import pytest
 
 from gateway.settlement.venue_ledger import VenueLedger
-from tests.ledger_stores import PostgresLedgers, SqliteLedgers
-from tests.memory_rows import MemoryRows
+from tests.support.settlement.memory_rows import MemoryRows
+from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
 
 pytest.register_assert_rewrite("tests.property.evening")
 

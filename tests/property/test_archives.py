@@ -14,8 +14,8 @@ from mesh.shell.archive.archive import verify_archive, write_archive
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.assemble import night_report
-from tests.factory import NOON_MS
-from tests.property.test_reckoning import nights
+from tests.support.factory import NOON_MS
+from tests.support.histories.nights import nights
 
 
 @pytest.mark.full

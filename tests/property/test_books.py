@@ -5,7 +5,6 @@ The oracle is the readers' wristband view. Losses are recomputed from the raw en
 
 from __future__ import annotations
 
-import random
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cache
@@ -18,107 +17,17 @@ from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.entry import decode_entry
-from mesh.core.fork import check_fork_proof, prove_fork
-from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.reimbursement import ReimbursementBody
+from mesh.core.fork import check_fork_proof
+from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
 from mesh.views.device_views import DeviceViews
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import runs_of
-from tests.ledger_stores import SqliteLedgers
-from tests.memory_rows import MemoryRows
+from tests.support.histories.ledger import Evening
+from tests.support.replication.network import runs_of
+from tests.support.settlement.memory_rows import MemoryRows
+from tests.support.settlement.stores import SqliteLedgers
 
 SEEDS: Final = range(20)
-HAPPENS: Final = (
-    "sell sell sell sell copy copy top_up give_up give_up take_back misplace fork prove void reissue bear bear lose"
-).split()
-
-
-class Evening:
-    """A random history with many faults, at two tills and three bars."""
-
-    def __init__(self, seed: int) -> None:
-        self.rng = rng = random.Random(seed)
-        self.venue = Venue("Books")
-        self.tills = [LogWriter(self.venue.device(f"till {number}", Role.TILL)) for number in range(2)]
-        self.bars = [LogWriter(self.venue.device(f"bar {number}", Role.READER)) for number in range(3)]
-        self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
-        self.rivals: list[LogWriter] = []
-        self.lost: set[bytes] = set()
-        self.bands = [Wristband(self.venue, number) for number in range(3)]
-        for band in self.bands:
-            band.issue(self.tills[0], 1000)
-        for _ in range(rng.randint(4, 14)):
-            getattr(self, rng.choice(HAPPENS))(rng.choice(self.bands), rng.choice(self.bars))
-
-    def sell(self, band: Wristband, bar: LogWriter) -> None:
-        band.sell(bar, min(band.balance, self.rng.randint(1, 9) * 100))
-
-    def copy(self, band: Wristband, bar: LogWriter) -> None:
-        self.bands.append(band.clone())
-        self.sell(self.bands[-1], self.rng.choice(self.bars))
-        self.sell(band, bar)
-
-    def top_up(self, band: Wristband, bar: LogWriter) -> None:
-        band.top_up(self.rng.choice(self.tills), 500)
-
-    def give_up(self, band: Wristband, bar: LogWriter) -> None:
-        """Abort a tap whose record may still have reached the wristband."""
-        aborted = band.propose(bar.device, Operation.SALE, min(band.balance, 200))
-        bar.abort(aborted.tap_id, aborted.written)
-        if self.rng.random() < 0.8:
-            band.sealed = aborted.written
-
-    def take_back(self, band: Wristband, bar: LogWriter) -> None:
-        tap = band.sell(bar, min(band.balance, 300))
-        self.rng.choice([bar, bar, *self.bars]).abort(tap.tap_id, tap.written)
-
-    def misplace(self, band: Wristband, bar: LogWriter) -> None:
-        """Write a tap and an abort to a reader's control log, where they are invalid."""
-        tap = band.sell(bar, min(band.balance, 200))
-        self.control.abort(tap.tap_id, tap.written)
-        band.sell(self.control, min(band.balance, 100))
-
-    def fork(self, band: Wristband, bar: LogWriter) -> None:
-        self.rivals.append(bar.fork(self.rng.randint(1, len(bar.entries))))
-        band.clone().sell(self.rivals[-1], min(band.balance, 50))
-
-    def prove(self, band: Wristband, bar: LogWriter) -> None:
-        """Publish a fork proof whose second entry is in no delivered log."""
-        rival = bar.fork(self.rng.randint(1, len(bar.entries)))
-        rival.append(999, b"")
-        if rival.head_seq < len(bar.entries):
-            proof = prove_fork(bar.entries[0], bar.entries[rival.head_seq], rival.entries[-1], self.venue.root)
-            assert proof is not None
-            self.control.append(Kind.FORK_PROOF, proof.body)
-
-    def void(self, band: Wristband, bar: LogWriter) -> None:
-        band.void(bar, band.sell(bar, min(band.balance, 400)))
-
-    def reissue(self, band: Wristband, bar: LogWriter) -> None:
-        new = Wristband(self.venue, 100 + len(self.bands))
-        new.reissue(self.rng.choice(self.tills), band, band.balance)
-        self.bands.append(new)
-
-    def bear(self, band: Wristband, bar: LogWriter) -> None:
-        """Reimburse both branches of a double spend, at different tills."""
-        copy = band.clone()
-        consumed = record_hash(band.sealed)[:16]
-        least = min(band.balance, 200)
-        taps = [band.sell(bar, least), copy.sell(self.rng.choice(self.bars), least // 2)]
-        for till, tap in zip(self.tills, taps, strict=True):
-            till.append(Kind.BORNE, ReimbursementBody(band.card, consumed, tap.tap_id, 250).encode())
-
-    def lose(self, band: Wristband, bar: LogWriter) -> None:
-        """Lose a till's log with an unreplicated top-up."""
-        dead = LogWriter(self.tills[1].device, number=1 + len(self.lost))
-        band.top_up(dead, 300)
-        self.lost.add(dead.log_id)
-
-    @property
-    def logs(self) -> list[LogWriter]:
-        return [*self.tills, *self.bars, *self.rivals, self.control]
 
 
 # -- The readers' side ---------------------------------------------------------------------------------------------

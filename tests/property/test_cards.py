@@ -3,33 +3,30 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
-from itertools import permutations
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.views.wristbands.standing import WristbandStatus
-from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Wristband
-from tests.harness import runs_of
-from tests.property.card_evenings import (
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import (
     BARS,
     DEVICES,
     TILL,
     VENUE,
-    Distrust,
     assert_as_expected,
+    balance,
     draw_deliveries,
     evenings,
+    every_order,
     expect,
     places,
     reports,
     view_of,
 )
+from tests.support.replication.network import runs_of
 
 
 @pytest.mark.proves("M3")
@@ -61,23 +58,8 @@ def test_two_nodes_that_got_the_evening_in_different_ways_agree_about_everything
 # -- Small sets, every order ---------------------------------------------------------------------------------------
 
 
-def every_order(
-    *logs: LogWriter, contested: dict[bytes, int] | None = None
-) -> Iterable[tuple[WristbandsView, list[bytes]]]:
-    """Yield the view and its reports for each permutation of the logs' entries."""
-    steps: list[EntryBatch | Distrust] = [run for log in logs for run in runs_of(log, 1, length=1)]
-    steps += [Distrust(log_id, seq) for log_id, seq in (contested or {}).items()]
-    assert len(steps) <= 6
-    for order in permutations(steps):
-        yield view_of(order, logs)
-
-
 def writers(*numbers: int) -> list[LogWriter]:
     return [LogWriter(DEVICES[number]) for number in numbers]
-
-
-def balance(view: WristbandsView, band: Wristband) -> int:
-    return view.account(band.card).balance_minor
 
 
 @pytest.mark.proves("S1.18")

@@ -12,10 +12,10 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.service.night import read_night
 from mesh.shell.service.status import status_on_disk
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
-from tests import checkpointed
-from tests.checkpointed import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
-from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE, evenings
+from tests.support.devices import checkpoints
+from tests.support.devices.checkpoints import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
+from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
+from tests.support.replication.network import runs_of
 
 NEVER = 10**9
 
@@ -23,13 +23,13 @@ NEVER = 10**9
 @st.composite
 def lifetimes(draw):
     """Split a shuffled history into process lifetimes of (checkpoint interval, [(log, batch, pause in seconds)])."""
-    logs = [*draw(evenings()).logs, *checkpointed.voucher_logs()]
+    logs = [*draw(evenings()).logs, *checkpoints.voucher_logs()]
     revocations = []
     for device in draw(st.lists(st.sampled_from([TILL, *BARS]), max_size=2, unique_by=id)):
         own = {log.log_id: log for log in draw(st.permutations(logs)) if log.device is device}
         cutoffs = [(log, draw(st.integers(0, log.head_seq))) for log in own.values()]
         revocations.append(VENUE.revocation(device, *cutoffs))
-    logs += [checkpointed.office_log(revocations), checkpointed.gateway_log(logs), checkpointed.telemetry_log()]
+    logs += [checkpoints.office_log(revocations), checkpoints.gateway_log(logs), checkpoints.telemetry_log()]
     batches = [(log, batch) for log in logs for batch in runs_of(log, length=draw(st.integers(1, 3)))]
     rng = draw(st.randoms(use_true_random=True))
     rng.shuffle(batches)

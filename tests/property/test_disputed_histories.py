@@ -16,11 +16,12 @@ from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.views.wristbands.cases import find_cases
-from tests.cases import BARS, TILL, VENUE, Replica
-from tests.factory import LogWriter, Wristband
-from tests.property.disputed_histories import DisputedHistory
-from tests.property.test_case_decisions import upload
-from tests.property.test_reckoning import assert_matches_ledger, assert_matches_views, audit, build_views, document
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
+from tests.support.histories.decisions import upload
+from tests.support.histories.disputes import DisputedHistory
+from tests.support.histories.nights import document
+from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
 
 
 def seeds(quick, full):

@@ -4,41 +4,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, sign_acknowledgement
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
-from mesh.core.kinds import Role
+from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.revocation import parse_revocation
-from mesh.core.succession import sign_succession
 from mesh.core.tables import Tables
 from mesh.limits import STORE_EPOCHS_MAX
 from mesh.replication.trust import TrustView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from tests.factory import Venue
-from tests.saved_tables import save
-
-VENUE = Venue()
-SERVICES = [VENUE.device(name, Role.SETTLEMENT) for name in ("first", "second")]
-GATEWAY = VENUE.device("gateway", Role.GATEWAY)
-OWN, OTHER = b"o" * 16, b"x" * 16
-
-
-def epoch(number):
-    return number.to_bytes(16)
-
-
-def receipt(signer, number, log_id, seq):
-    fields = (log_id, seq, bytes(32), seq + 1, 0, seq + 1, 0, (), epoch(number), signer.certificate.der)
-    return sign_acknowledgement(signer.sign, Acknowledgement(*fields))
-
-
-def batch(signer, number, seqs):
-    heads = tuple(AcknowledgedHead(log_id, seq, 0) for log_id, seq in sorted(seqs.items()))
-    return sign_acknowledgement_batch(signer.sign, AcknowledgementBatch(heads, epoch(number), signer.certificate.der))
-
-
-def succession(signer, number, superseded):
-    return sign_succession(signer.sign, epoch(number), [epoch(one) for one in superseded], signer.certificate.der)
-
+from tests.support.devices.saved_tables import save
+from tests.support.settlement.epochs import GATEWAY, OTHER, OWN, SERVICES, VENUE, batch, receipt, succession
 
 service_numbers, epoch_numbers = st.sampled_from([0, 0, 1]), st.integers(0, 2)
 

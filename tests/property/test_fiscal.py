@@ -23,8 +23,8 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import OrderLine, SaleBody
-from tests.factory import LogWriter, Venue
-from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
+from tests.support.factory import LogWriter, Venue
+from tests.support.fiscal.sales import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)

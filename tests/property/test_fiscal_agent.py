@@ -11,8 +11,8 @@ import trio
 from trio.testing import MockClock
 
 from gateway.fiscal_trial.state import RecordRefusal
-from tests.fiscal_world import FISH, HOUR_MS, Agent, Api, Register
-from tests.unit.gateway.fiscal.test_records import BEERS, sold
+from tests.support.fiscal.sales import BEERS, sold
+from tests.support.fiscal.simulation import FISH, HOUR_MS, Agent, Api, Register
 
 SALES = 12
 

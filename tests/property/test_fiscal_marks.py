@@ -13,8 +13,8 @@ from mesh.core.fiscal_mark import FiscalMark, FiscalState, sign_mark
 from mesh.core.kinds import Role
 from mesh.limits import FISCAL_CLAIMS_MAX
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
-from tests.factory import Venue
-from tests.vectors.fiscal_marks import mark_about
+from tests.support.factory import Venue
+from tests.support.fiscal.acknowledgements import mark_about
 from tests.vectors.make import STRANGERS
 
 VENUE: Final = Venue()

@@ -25,7 +25,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
 from mesh.views.register.vat import net_amounts
-from tests.unit.gateway.fiscal.test_records import DECLARED, PRICES, SOLD_MS
+from tests.support.fiscal.sales import DECLARED, PRICES, SOLD_MS
 
 RATES: Final = {1: 2000, 2: 1000, 3: None, 5: 550}
 

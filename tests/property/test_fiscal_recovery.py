@@ -18,8 +18,8 @@ from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.state import RecordRefusal
 from mesh.core.fiscal_mark import FiscalState
 from mesh.entries.sale import LineKind
-from tests.fiscal_world import FISH, HOUR_MS, Agent, Api, Register, refund_line
-from tests.unit.gateway.fiscal.test_records import BEERS, sold
+from tests.support.fiscal.sales import BEERS, sold
+from tests.support.fiscal.simulation import FISH, HOUR_MS, Agent, Api, Register, refund_line
 
 
 @pytest.fixture

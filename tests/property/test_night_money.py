@@ -25,17 +25,17 @@ from mesh.views.night.money import money_section
 from mesh.views.night.report import ScopeKind
 from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.views.night.wording import Wording
-from tests.factory import LogWriter
-from tests.held_logs import HeldLogs, acknowledgements
-from tests.night_reports import troubled_night
-from tests.property import test_books
-from tests.register_log import by_tap, cash, line
-from tests.sums import amounts_in
+from tests.support.factory import LogWriter
+from tests.support.histories.ledger import Evening as LedgerEvening
+from tests.support.night.logs import HeldLogs, acknowledgements
+from tests.support.night.reports import troubled_night
+from tests.support.night.totals import amounts_in
+from tests.support.register.money_log import by_tap, cash, line
 
 SEEDS = range(30)
 
 
-class Evening(test_books.Evening):
+class Evening(LedgerEvening):
     """Adds receipts, drawers, repeated and malformed entries, and a revocation."""
 
     def __init__(self, seed):
@@ -197,7 +197,7 @@ def test_the_histories_have_losses_for_many_reasons(new_ledger):
     }
 
 
-class EveningWithAborts(test_books.Evening):
+class EveningWithAborts(LedgerEvening):
     def __init__(self, seed):
         self.aborted = []
         """The log, seq and amount of each aborted write. It counts as missing until its ABORT arrives."""

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from mesh.limits import DIALS_MAX
 from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
-from tests.overlays import SILENCE_S, Overlays
+from tests.support.replication.overlays import SILENCE_S, Overlays
 
 MOST = 2 * LINKS_WANTED
 SEEDS = st.integers(0, 2**32)

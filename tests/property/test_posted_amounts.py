@@ -22,7 +22,8 @@ from gateway.settlement.posted_amounts import LOSS, PostedAmount
 from gateway.settlement.service import find_bad_signatures
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch
-from tests.property.test_reckoning import Night, cut, nights
+from tests.support.histories.nights import nights, split_into_batches
+from tests.support.settlement.auditor import Night
 
 AT_ONCE = 1000
 
@@ -91,7 +92,7 @@ def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
 @given(nights(), st.integers(0, 2**32))
 def test_highest_revisions_match_the_ledger_despite_failed_senders(night: Night, seed: int) -> None:
     rng = random.Random(seed)
-    runs = cut(night.logs, rng)
+    runs = split_into_batches(night.logs, rng)
     receiver = Receiver()
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         devices = [

@@ -8,10 +8,10 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Lane
 from mesh.replication.events import BatchImported
 from mesh.replication.messages import Digest, FrontierPart
-from tests.factory import LogWriter, Wristband
-from tests.harness import World, runs_of
-from tests.pieces import filled, genesis_of
-from tests.quotas import (
+from tests.support.factory import LogWriter, Wristband
+from tests.support.replication.batches import filled, genesis_of
+from tests.support.replication.network import World, runs_of
+from tests.support.replication.quotas import (
     BAR,
     FAULTY,
     LOGS,
@@ -68,18 +68,18 @@ def check_node(logs, node):
 
 @given(SHAPES, RANDOM)
 def test_verdict_and_everything_within_quota_are_independent_of_order(new_ledger, shapes, random):
-    logs, mote = write_logs(shapes), World().join(OTHER)
+    logs, host = write_logs(shapes), World().join(OTHER)
     queues = [(log, runs_of(log, length=random.randint(1, 6))) for log in logs]
     with new_ledger(VENUE.root) as ledger:
         while queues := [queue for queue in queues if queue[1]]:
             log, runs = random.choice(queues)
             run = runs.pop(0)
             for _ in range(random.randint(1, 2)):
-                mote.post(BatchImported(genesis_of(log), run))
+                host.post(BatchImported(genesis_of(log), run))
                 ledger.accept([OfferedBatch(run.log_id, len(run.ids), run.blob)])
-        check_node(logs, mote.node)
+        check_node(logs, host.node)
         check_replica(logs, ledger.quotas, {log.log_id: log.heads[0].seq for log in ledger.heads()})
-        assert ledger.quotas.all() == [usage for usage in mote.node.quotas.all() if usage.logs]
+        assert ledger.quotas.all() == [usage for usage in host.node.quotas.all() if usage.logs]
 
 
 @given(SHAPES, RANDOM)
@@ -100,24 +100,24 @@ def test_sales_inside_a_cutoff_are_booked_in_any_order(new_ledger, shapes, rando
 @given(SHAPES, RANDOM)
 def test_replicas_converge_go_quiet_and_fetch_a_later_cutoff(shapes, random):
     world, logs = World(random.getrandbits(32)), write_logs(shapes)
-    motes = [world.join(device) for device in (OTHER, THIRD, OFFICE)]
+    hosts = [world.join(device) for device in (OTHER, THIRD, OFFICE)]
     for log in random.sample(logs, len(logs)):
-        bring(random.choice(motes), log)
-    world.connect(*motes[:2])
-    world.connect(*motes[1:])
+        bring(random.choice(hosts), log)
+    world.connect(*hosts[:2])
+    world.connect(*hosts[1:])
     world.heal()
-    for mote in motes:
-        check_node(logs, mote.node)
-    assert len({mote.node.frontier.main_digest() for mote in motes}) == 1
+    for host in hosts:
+        check_node(logs, host.node)
+    assert len({host.node.frontier.main_digest() for host in hosts}) == 1
     for end in world.ends:
         end.sent.clear()
     world.heal()
     assert {kind for end in world.ends for kind in end.sent} <= {Digest, FrontierPart}
 
-    held = motes[0].node.frontier.logs
+    held = hosts[0].node.frontier.logs
     cutoff = [(log, random.randint(0, held[log.log_id].height)) for log in logs[:-LOGS] if log.log_id in held]
-    bring(motes[2], revocation(*cutoff))
+    bring(hosts[2], revocation(*cutoff))
     world.heal()
-    for mote in motes:
-        assert not mote.closed
-        assert all(mote.node.frontier.logs[log.log_id].height >= seq for log, seq in cutoff)
+    for host in hosts:
+        assert not host.closed
+        assert all(host.node.frontier.logs[log.log_id].height >= seq for log, seq in cutoff)

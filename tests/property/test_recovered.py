@@ -18,7 +18,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.views.membership.devices import DevicesView
 from mesh.views.monitoring.lost_devices import RecoveryView
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Recovered")
 LOST: Final = VENUE.device("bar", Role.READER)

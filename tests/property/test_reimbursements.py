@@ -16,10 +16,19 @@ from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.standing import WristbandStatus
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Wristband
-from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE, draw_deliveries, evenings, taps_in, view_of
-from tests.property.test_cards import balance, every_order
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import (
+    BARS,
+    TILL,
+    VENUE,
+    balance,
+    draw_deliveries,
+    evenings,
+    every_order,
+    taps_in,
+    view_of,
+)
+from tests.support.replication.network import runs_of
 
 DESK = VENUE.device("desk", Role.TILL)
 

@@ -14,11 +14,11 @@ from mesh.entries.night import CloseBody
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.entries.till import TillAction
 from mesh.views.register.day import business_days
-from tests.closing_night import ClosingNight, tapmesh
-from tests.factory import LogWriter, Venue
-from tests.night_event import head
-from tests.register_log import RegisterLog, by_tap, cash, line
-from tests.sums import amounts_in
+from tests.support.factory import LogWriter, Venue
+from tests.support.night.closing import ClosingNight, tapmesh
+from tests.support.night.event import head
+from tests.support.night.totals import amounts_in
+from tests.support.register.money_log import RegisterLog, by_tap, cash, line
 
 NIGHTS = ("1", "2", "corrections")
 

@@ -10,10 +10,8 @@ import hashlib
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Final
 
 import cbor2
 import pytest
@@ -29,9 +27,9 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.replication.trust import TrustView
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.harness import Mote, World, runs_of
-from tests.property.card_evenings import (
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.histories.revocations import CONTROL, Revocation, revocations, statement
+from tests.support.histories.wristbands import (
     DEVICES,
     VENUE,
     Distrust,
@@ -42,8 +40,7 @@ from tests.property.card_evenings import (
     evenings,
     expect,
 )
-
-CONTROL: Final = VENUE.device("office", Role.MANAGER)
+from tests.support.replication.network import MemoryHost, World, runs_of
 
 Trusted = Callable[[bytes, LogWriter], bool]
 
@@ -51,26 +48,18 @@ Trusted = Callable[[bytes, LogWriter], bool]
 # -- The oracle ----------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
-class Revocation:
-    device: EnrolledDevice
-    number: int
-    cut: dict[bytes, tuple[int, bytes]]
-    body: bytes
-
-
 def trusted_by(revocations: Sequence[Revocation], stored: Iterable[bytes], contested: dict[bytes, int]) -> Trusted:
     """Reimplement docs/spec/revocation.md over a set of stored entries."""
     entries = {hashlib.sha256(data).digest(): cbor2.loads(data[:-64]) for data in stored}
     highest: dict[int, int] = defaultdict(int)
-    for statement in revocations:
-        serial = statement.device.certificate.serial
-        highest[serial] = max(highest[serial], statement.number)
+    for revocation in revocations:
+        serial = revocation.device.certificate.serial
+        highest[serial] = max(highest[serial], revocation.number)
     allowed: dict[int, set[bytes]] = {}
-    for statement in revocations:
-        serial = statement.device.certificate.serial
-        if statement.number == highest[serial]:
-            chain = ancestors(statement, entries)
+    for revocation in revocations:
+        serial = revocation.device.certificate.serial
+        if revocation.number == highest[serial]:
+            chain = ancestors(revocation, entries)
             allowed[serial] = allowed[serial] & chain if serial in allowed else chain
 
     def trusted(data: bytes, log: LogWriter) -> bool:
@@ -98,35 +87,6 @@ def ancestors(statement: Revocation, entries: dict[bytes, list[object]]) -> set[
 
 
 # -- Generated revocations ------------------------------------------------------------------------------------------
-
-
-@st.composite
-def revocations(draw: st.DrawFn, evening: Evening) -> list[Revocation]:
-    """Generate revocations whose cutoffs rise, fall, conflict, lie on a fork or name no existing entry."""
-    statements: list[Revocation] = []
-    for device in draw(st.lists(st.sampled_from(DEVICES), max_size=3)):
-        cut: dict[bytes, tuple[int, bytes]] = {}
-        for log in [log for log in evening.logs if log.device is device]:
-            match draw(st.sampled_from("all all some some none odd".split())):
-                case "all":
-                    cut[log.log_id] = (log.head_seq, log.head_id)
-                case "some":
-                    seq = draw(st.integers(0, log.head_seq))
-                    cut[log.log_id] = (seq, log.ids[seq])
-                case "odd":
-                    cut[log.log_id] = (draw(st.integers(0, 3)), draw(st.sampled_from((log.head_id, bytes(32)))))
-                case _:
-                    pass
-        statements.append(statement(device, draw(st.integers(1, 3)), cut))
-    return statements
-
-
-def statement(device: EnrolledDevice, number: int, cut: dict[bytes, tuple[int, bytes]]) -> Revocation:
-    positions = {log_id: Position(*place) for log_id, place in cut.items()}
-    serial = device.certificate.serial
-    return Revocation(
-        device, number, cut, sign_revocation(VENUE._key.sign, serial=serial, number=number, cut=positions)
-    )
 
 
 def arrive(
@@ -299,24 +259,24 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
         *(venue.device(f"bar {number}", Role.READER) for number in range(2)),
     )
     gone = venue.device("gone", Role.READER)
-    motes = [world.join(device) for device in (office, till, *bars)]
+    hosts = [world.join(device) for device in (office, till, *bars)]
     thief = world.join(gone)
-    control = motes[0].open_log(Lane.CONTROL)
-    credits_, sales = motes[1].open_log(), [mote.open_log() for mote in motes[2:]]
+    control = hosts[0].open_log(Lane.CONTROL)
+    credits_, sales = hosts[1].open_log(), [host.open_log() for host in hosts[2:]]
     stolen = thief.open_log()
     bands = [Wristband(venue, number) for number in range(3)]
     for band in bands:
         band.issue(credits_, 5000)
-    motes[1].own(credits_, 1)
+    hosts[1].own(credits_, 1)
     statements: list[Revocation] = []
     for step in range(rng.randint(6, 14)):
-        disturb(world, motes, thief)
+        disturb(world, hosts, thief)
         band = rng.choice(bands)
         match rng.choice("sell sell steal steal clone revoke".split()):
             case "sell":
                 number = rng.randrange(2)
                 band.sell(sales[number], 100 + step)
-                motes[2 + number].own(sales[number], sales[number].head_seq)
+                hosts[2 + number].own(sales[number], sales[number].head_seq)
             case "steal":
                 band.sell(stolen, 10 + step)
                 thief.own(stolen, stolen.head_seq)
@@ -329,27 +289,27 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
                 serial, number = gone.certificate.serial, len(statements) + 1
                 body = sign_revocation(venue._key.sign, serial=serial, number=number, cut=positions)
                 statements.append(Revocation(gone, number, cut, body))
-                motes[0].append(control, Kind.REVOCATION, body)
-    for one, other in pairwise(motes):
+                hosts[0].append(control, Kind.REVOCATION, body)
+    for one, other in pairwise(hosts):
         world.connect(one, other)
     world.heal()
     logs = [credits_, *sales, stolen]
-    for mote in motes:
-        assert mote.store.everything() == motes[0].store.everything()
-        assert_mote(mote, logs, statements, gone)
+    for host in hosts:
+        assert host.store.everything() == hosts[0].store.everything()
+        assert_host(host, logs, statements, gone)
 
 
-def disturb(world: World, motes: list[Mote], thief: Mote) -> None:
+def disturb(world: World, hosts: list[MemoryHost], thief: MemoryHost) -> None:
     rng = world.random
     world.run(rng.randint(0, 30))
     if rng.random() < 0.5:
-        world.connect(*rng.sample([*motes, thief], 2))
+        world.connect(*rng.sample([*hosts, thief], 2))
     if rng.random() < 0.2 and world.ends:
         world.cut(rng.choice(world.ends))
 
 
-def assert_mote(mote: Mote, logs: list[LogWriter], statements: list[Revocation], gone: EnrolledDevice) -> None:
-    stored = mote.store.everything()
+def assert_host(host: MemoryHost, logs: list[LogWriter], statements: list[Revocation], gone: EnrolledDevice) -> None:
+    stored = host.store.everything()
     trusted = trusted_by(statements, stored, {})
     known = []
     for log in logs:
@@ -357,8 +317,8 @@ def assert_mote(mote: Mote, logs: list[LogWriter], statements: list[Revocation],
         other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in stored)]
         known.append(other)
     expected: Expected = expect(known, {}, trusted)
-    assert {card: mote.cards.account(card).balance_minor for card in mote.cards.cards()} == expected.balances
-    assert {conflict.card for conflict in mote.cards.all_conflicts()} == set(expected.conflicts)
+    assert {card: host.cards.account(card).balance_minor for card in host.cards.cards()} == expected.balances
+    assert {conflict.card for conflict in host.cards.all_conflicts()} == set(expected.conflicts)
     if statements:
-        assert gone.certificate.serial not in {peer.serial for peer in mote.node.links.values()}
-        assert len(mote.revoked) >= 1
+        assert gone.certificate.serial not in {peer.serial for peer in host.node.links.values()}
+        assert len(host.revoked) >= 1

@@ -15,10 +15,10 @@ from mesh.views.night.report import EventTotals
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.cases import find_cases
 from mesh.views.wristbands.risk import Risk
-from tests.cases import VENUE, ClonedWristband, uploads
-from tests.factory import Wristband
-from tests.held_logs import HeldLogs
-from tests.property.test_case_decisions import Dispute
+from tests.support.factory import Wristband
+from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
+from tests.support.histories.decisions import Dispute
+from tests.support.night.logs import HeldLogs
 
 EUR = Currency("EUR", 2)
 WORDING = Wording(EUR, 0)

@@ -14,7 +14,7 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import AbortBody, TapBody
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("bar", Role.READER)

@@ -18,7 +18,7 @@ from mesh.testing.scenario import Adversary, Scenario, parse_scenario
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from tests.tiers import first_is_quick
+from tests.support.tiers import first_is_quick
 
 SEEDS = (1, 2)
 WITH_ONE = """

@@ -8,7 +8,7 @@ from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
 from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, Idle
-from tests.sim.test_determinism import SHORT
+from tests.support.simulator import SHORT
 
 
 def _sold_last(world: World) -> dict[str, bytes]:

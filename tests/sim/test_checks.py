@@ -37,7 +37,7 @@ from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import wristband_id_of
 from mesh.testing.virtual.store import MemoryStore
 from mesh.views.device_views import DeviceViews
-from tests.programs import run
+from tests.support.processes.programs import run
 
 SEEDS: Final = range(1, 30)
 UNKNOWN_KIND: Final = 900

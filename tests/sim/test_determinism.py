@@ -15,25 +15,11 @@ import pytest
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from tests.programs import TREE
 from tests.sim.golden import committed
+from tests.support.paths import TREE
+from tests.support.simulator import SHORT
 
 SEED: Final = 3
-SHORT: Final = """
-name = "short"
-duration_s = 25
-settle_s = 30
-[[zones]]
-name = "north"
-readers = 2
-tills = 1
-gateways = 1
-[people]
-count = 20
-taps_per_s = 2.0
-[faults]
-link_reset = 1
-"""
 
 
 def test_run_leaves_nothing_behind_that_changes_the_next() -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
 from mesh.testing.shell.run import InvariantError, run_shell
-from tests.tiers import first_is_quick
+from tests.support.tiers import first_is_quick
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))
 SEEDS: Final = range(1, 16)

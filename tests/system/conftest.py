@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.system.lan import Lan, lan, unavailable_reason
+from tests.support.network.lan import Lan, lan, unavailable_reason
 
 
 @pytest.fixture

@@ -12,8 +12,9 @@ import pytest
 
 from mesh.courier.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
-from tests.programs import PATIENCE_S, TREE
-from tests.system.lan import INTERFACE, Host, Lan
+from tests.support.network.lan import INTERFACE, Host, Lan
+from tests.support.paths import TREE
+from tests.support.processes.programs import PATIENCE_S
 
 FILES = TREE / "deploy" / "access-point"
 RESOLVE = """

@@ -17,8 +17,8 @@ from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOG
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import open_device
-from tests.factory import LogWriter, Venue
-from tests.system.test_restore import Site
+from tests.support.factory import LogWriter, Venue
+from tests.support.settlement.uplink import Site
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from mesh.shell.monitoring.samples import Metric, MetricType
-from tests.programs import TREE
+from tests.support.paths import TREE
 
 DEPLOY = TREE / "deploy" / "prometheus"
 RULES = [rule for group in yaml.safe_load((DEPLOY / "alerts.yml").read_bytes())["groups"] for rule in group["rules"]]

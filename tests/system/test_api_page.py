@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from tests.released import unpack
-from tests.system.test_stock import Event
+from tests.support.releases import unpack
+from tests.support.settlement.online_shop import Event
 
 PAGE: Final = Path(__file__).resolve().parents[2] / "docs" / "API.md"
 

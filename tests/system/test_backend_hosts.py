@@ -9,8 +9,8 @@ from gateway.backends.delivery import DeliveryStatus
 from gateway.backends.notices import BackendRolledBack
 from gateway.backends.postgres import BATCH_TIMEOUT_S, PostgresBackend
 from gateway.upstreams.postgres import parse_postgres_address
-from tests.system.test_backend_postgres import server, tap, tell
-from tests.system.test_backend_recovery import gateway
+from tests.support.backends.postgres import server, tap, tell
+from tests.support.backends.recovery import gateway
 
 __all__ = ["server"]
 pytestmark = pytest.mark.full

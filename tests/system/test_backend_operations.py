@@ -7,15 +7,15 @@ from collections import Counter
 
 import pytest
 
-from tests.ondisk.event import Event, wait_until
-from tests.programs import Program, run
-from tests.system.commands import TAPMESH
-from tests.system.deployment import LISTEN
-from tests.system.postgres import postgres
-from tests.system.processes import own_venue
-from tests.system.shop import PAGE, Bar, reserved_port, shop
-from tests.system.test_backend_postgres import SUMS
-from tests.system.test_backends import gateway, secret_of
+from tests.support.backends.example_receiver import PAGE, Bar, reserved_port, shop
+from tests.support.backends.gateway import gateway, secret_of
+from tests.support.backends.postgres import SUMS
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import LISTEN
+from tests.support.processes.event import Event, wait_until
+from tests.support.processes.nodes import own_venue
+from tests.support.processes.programs import Program, run
+from tests.support.settlement.postgres import postgres
 
 pytestmark = pytest.mark.full
 

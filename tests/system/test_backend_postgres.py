@@ -7,46 +7,22 @@ import re
 import signal
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from gateway.backends import postgres as backend
-from gateway.backends.delivery import BackendResponse, DeliveryStatus
-from gateway.backends.event import BackendEvent
+from gateway.backends.delivery import DeliveryStatus
 from gateway.backends.postgres import PostgresBackend
 from gateway.backends.postgres_tables import TAPS
 from gateway.upstreams.postgres import PostgresAddress
-from mesh.core.currency import currency_of
-from mesh.views.config.document import VenueConfig
-from tests.system.postgres import Server, postgres
-from tests.system.processes import own_venue
-from tests.system.shop import BAR, PAGE, Bar
-from tests.system.test_backends import gateway, until_delivered
+from tests.support.backends.example_receiver import BAR, PAGE, Bar
+from tests.support.backends.gateway import gateway, until_delivered
+from tests.support.backends.postgres import SUMS, server, tap, tell
+from tests.support.processes.nodes import own_venue
+from tests.support.settlement.postgres import Server
 
-SUMS = "SELECT account, SUM(amount)::int FROM tapmesh_tap GROUP BY account"
-
-
-@pytest.fixture
-def server(require_program: Callable[[str], str]) -> Iterator[Server]:
-    with postgres(require_program) as server:
-        yield server
-
-
-def tap(name: str, amount: int, revision: int = 1) -> BackendEvent:
-    """Return a minimal sale event."""
-    now = datetime(2031, 7, 3, tzinfo=UTC)
-    return BackendEvent(
-        name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry", "ab"
-    )
-
-
-async def tell(table: PostgresBackend, *events: BackendEvent) -> BackendResponse:
-    document = VenueConfig.__new__(VenueConfig)
-    object.__setattr__(document, "currency", currency_of("EUR"))
-    return await table.deliver(document, events, 0, 0.0)
+__all__ = ["server"]  # Fixtures.
 
 
 def test_each_tap_is_stored_once_after_a_server_crash_and_a_resend(server: Server, tmp_path: Path) -> None:

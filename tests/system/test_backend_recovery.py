@@ -1,35 +1,21 @@
 """Delivery to a real PostgreSQL server that loses data, rejects rows or blocks."""
 
-import time
-from contextlib import asynccontextmanager
-from random import Random
-
 import psycopg
 import pytest
-import trio
 
 from gateway.backends import postgres as backend
-from gateway.backends.delivery import DeliveryPolicy
-from gateway.backends.ledger_updater import open_ledger_updater
 from gateway.backends.notices import BackendRolledBack, BackendUnavailable
 from gateway.backends.postgres_tables import TAPS
-from gateway.backends.worker import DeliveryWorker
 from gateway.settlement_api import OfferedBatch
-from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.kinds import Role
-from tests.factory import LogWriter, Venue, Wristband
-from tests.property.test_reckoning import document
-from tests.system.postgres import postgres
+from tests.support.backends.recovery import gateway, shared_server
+from tests.support.factory import LogWriter, Wristband
+
+__all__ = ["shared_server"]  # Fixtures.
+
 
 pytestmark = pytest.mark.full
 SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'tapmesh'"
-
-
-@pytest.fixture(scope="module")
-def shared_server(require_program):
-    with postgres(require_program) as server:
-        server.execute("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
-        yield server
 
 
 @pytest.fixture
@@ -38,44 +24,6 @@ def server(shared_server):
     grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
     shared_server.execute("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", TAPS.definition, grant)
     return shared_server
-
-
-class Gateway:
-    """A delivery worker and its local ledger, driven round by round. All gateways use the same wristband ids."""
-
-    def __init__(self, venue, updater, table):
-        self.venue, self.updater, self.notices, self.wristbands = venue, updater, [], 0
-        self.till = LogWriter(venue.device("till", Role.TILL))
-        self.worker = DeliveryWorker("db", table, updater, DeliveryPolicy(Random(1), time.time), self.notices.append)
-
-    async def top_up(self, *amounts):
-        for amount in amounts:
-            self.wristbands += 1
-            Wristband(self.venue, self.wristbands).issue(self.till, amount)
-        await self.updater.post_runs([OfferedBatch(*run) for run in self.till.runs()])
-
-    async def deliver(self, *amounts):
-        await self.top_up(*amounts)
-        for _ in range(60):
-            await self.worker.run_round()
-            if not await self.worker.remaining():
-                return
-        raise AssertionError(self.notices)
-
-    def noticed(self, kind):
-        return [notice for notice in self.notices if isinstance(notice, kind)]
-
-
-@asynccontextmanager
-async def gateway(path, address, name="Recovery"):
-    venue, table = Venue(name), backend.PostgresBackend(PostgresAddress(address))
-    table.probe_s = 0
-    async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as updater:
-        await updater.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])
-        try:
-            yield Gateway(venue, updater, table)
-        finally:
-            await table.close()
 
 
 @pytest.mark.proves("C7")

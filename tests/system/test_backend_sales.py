@@ -2,63 +2,27 @@
 
 import json
 import re
-from collections import Counter
 
 import pytest
 
 from gateway.backends.postgres_tables import SALES, TAPS
-from mesh.core.kinds import Kind, Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Tender
-from tests.factory import Wristband
-from tests.ondisk.event import wait_until
-from tests.programs import Program, run_ok
-from tests.released import unpack
-from tests.sale_events import VOUCHER, sale_body
-from tests.system.commands import GATEWAY, TAPMESH
-from tests.system.postgres import postgres
-from tests.system.processes import LOOPBACK, own_venue
-from tests.system.shop import BAR, PAGE, Bar, shop
-from tests.system.test_backends import gateway, secret_of
+from tests.support.backends.example_receiver import BAR, PAGE, shop
+from tests.support.backends.gateway import gateway, secret_of
+from tests.support.backends.sale_events import VOUCHER
+from tests.support.backends.sales import OTHER_METHODS, options, register, until_delivered
+from tests.support.processes.commands import GATEWAY, TAPMESH
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import Program, run_ok
+from tests.support.releases import unpack
+from tests.support.settlement.postgres import postgres
 
-OTHER_METHODS = {PaymentMethod.CASH: b"", PaymentMethod.CARD: b"approved", PaymentMethod.VOUCHER: VOUCHER}
-
-
-class Register(Bar):
-    receipts = 0
-
-    def sell_beers(self, rounds):
-        """In each round, sell three beers for 2.00 by wristband and 4.00 in cash, by card and by voucher."""
-        band = Wristband(self.venue, self.receipts)
-        entries = [(Kind.TAP, self._tap(band, Operation.ISSUE, 600 * rounds).encode())]
-        for method, reference in [*OTHER_METHODS.items()] * rounds:
-            self.receipts += 1
-            tap = self._tap(band, Operation.SALE, 200)
-            tenders = [Tender(PaymentMethod.WRISTBAND, 200, tap.tap_id), Tender(method, 400, reference)]
-            entries += [(Kind.TAP, tap.encode()), (Kind.SALE, sale_body(self.receipts, tenders=tenders).encode())]
-        self.append(*entries)
-        self.expected += Counter(cash=600 * rounds, sales=600 * rounds)
-
-
-@pytest.fixture
-def register(tmp_path):
-    register = Register(own_venue(), tmp_path)
-    register.open_event()
-    return register
+__all__ = ["register"]  # Fixtures.
 
 
 @pytest.fixture
 def server(require_program):
     with postgres(require_program) as server:
         yield server
-
-
-def until_delivered(program):
-    wait_until(lambda: program.request("status", "status")["remaining"] == 0)
-
-
-def options(register):
-    return "--dir", register.directory, "--zone", "north", "--no-mdns", "--json", *LOOPBACK
 
 
 def documented_sql():

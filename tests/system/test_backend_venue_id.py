@@ -5,13 +5,14 @@ import pytest
 
 from gateway.backends import postgres_venue_column
 from gateway.backends.notices import BackendBackfilling, BackendRolledBack, BackendUnavailable, BackendWarning
-from tests.ondisk.event import wait_until
-from tests.programs import TREE, Program
-from tests.released import unpack
-from tests.system import test_backends
-from tests.system.commands import GATEWAY
-from tests.system.test_backend_recovery import gateway, shared_server
-from tests.system.test_backend_sales import options, register, until_delivered
+from tests.support.backends import gateway as gateway_backends
+from tests.support.backends.recovery import gateway, shared_server
+from tests.support.backends.sales import options, register, until_delivered
+from tests.support.paths import TREE
+from tests.support.processes.commands import GATEWAY
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import Program
+from tests.support.releases import unpack
 
 __all__ = ["register", "shared_server"]
 pytestmark = pytest.mark.full
@@ -144,7 +145,7 @@ def test_upgrade_fills_earlier_rows_and_a_released_gateway_can_still_write(serve
             program.until("told")
             wait_until(lambda taps=4 * rounds: server.count_taps() == taps)
             until_delivered(program)
-        with test_backends.gateway(register, address) as program:
+        with gateway_backends.gateway(register, address) as program:
             for _ in ("taps", "sales"):
                 program.until("backfilling")
             until_delivered(program)

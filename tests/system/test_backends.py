@@ -14,13 +14,14 @@ import pytest
 
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.secret import SECRET_FILE
-from tests.programs import Program, run, run_ok, unwrap
-from tests.system.commands import GATEWAY, NODE, SETTLEMENT, STATUS
-from tests.system.deployment import Reader, enrol, ledger_report
-from tests.system.processes import LOOPBACK, own_venue, until_in_sync
-from tests.system.shop import BAR, Bar, Shop, reserved_port, shop
-from tests.system.test_nfc_reader import band, outcome, venue
-from tests.system.test_nfc_reader import bar as reader_bar
+from tests.support.backends.example_receiver import BAR, Bar, Shop, reserved_port, shop
+from tests.support.backends.gateway import gateway, secret_of, until_delivered
+from tests.support.hardware.nfc_reader import band, outcome, venue
+from tests.support.hardware.nfc_reader import bar as reader_bar
+from tests.support.processes.commands import GATEWAY, NODE, SETTLEMENT, STATUS
+from tests.support.processes.deployment import Reader, enrol, ledger_report
+from tests.support.processes.nodes import LOOPBACK, own_venue, until_in_sync
+from tests.support.processes.programs import Program, run, unwrap
 
 __all__ = ["band", "reader_bar", "venue"]
 
@@ -30,28 +31,6 @@ def seller(tmp_path: Path) -> Bar:
     seller = Bar(own_venue(), tmp_path)
     seller.open_event()
     return seller
-
-
-def secret_of(device: Path) -> str:
-    return run_ok(GATEWAY, "secret", "--dir", device).strip()
-
-
-def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
-    named = [word for upstream in upstreams for word in ("--upstream", upstream)]
-    named += [] if peer is None else ["--peer", peer]
-    options = ("--dir", bar.directory, "--zone", "north", "--no-mdns", "--json", *LOOPBACK)
-    return Program(GATEWAY, "run", *options, *named)
-
-
-def until_delivered(program: Program) -> int:
-    """Wait for the queue to drain, and return the number of taps delivered."""
-    told = 0
-    while True:
-        line = program.until("told")
-        told += line["taps"]
-        program.type("status")
-        if program.until("status")["remaining"] == 0:
-            return told
 
 
 def until_has(program: Program, backend: Shop, accounts: Counter[str]) -> None:

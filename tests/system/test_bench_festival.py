@@ -11,9 +11,9 @@ from mesh.bench.festival.run import FestivalBenchmark, prepare_festival
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import LINES, Row, format_table
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from tests.programs import run, run_ok, unwrap
-from tests.system.commands import LOG, SETTLEMENT, TAPMESH
-from tests.system.deployment import ledger_report
+from tests.support.processes.commands import LOG, SETTLEMENT, TAPMESH
+from tests.support.processes.deployment import ledger_report
+from tests.support.processes.programs import run, run_ok, unwrap
 
 SIZE = FestivalSize(sales=1500, readers=10)
 

@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from tests.couriers import Office, Place
-from tests.programs import Program, run
-from tests.system.commands import READER, VENUE
+from tests.support.couriers.site import Office, Place
+from tests.support.processes.commands import READER, VENUE
+from tests.support.processes.programs import Program, run
 
 
 @pytest.mark.full

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from tests.programs import Line, Program, run
-from tests.system.commands import STATUS
-from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle
-from tests.system.test_nfc_reader import band, bar, outcome, venue
+from tests.support.hardware.nfc_reader import band, bar, outcome, venue
+from tests.support.processes.commands import STATUS
+from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle
+from tests.support.processes.programs import Line, Program, run
 
 __all__ = ["band", "bar", "venue"]
 

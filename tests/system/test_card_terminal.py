@@ -16,25 +16,9 @@ from reader.bank_cards.terminal import CardTerminal
 from reader.bank_cards.worker import CardTerminalWorker
 from reader.tap.commands import BankCardResult, Command
 from reader.tap.events import CardCharged, CardResultUnknown, RequestCardPayment
-from tests.programs import Program
-from tests.system.commands import CARD_TERMINAL
+from tests.support.hardware.card_terminal import Terminal
 
 EUR = currency_of("EUR")
-
-
-class Terminal(Program):
-    """The simulator on a port of its own."""
-
-    def __init__(self) -> None:
-        super().__init__(CARD_TERMINAL, "--port", "0", "--json")
-        self.address = Endpoint("127.0.0.1", self.until("listening")["port"])
-
-    def set_behaviour(self, behaviour: str) -> None:
-        assert self.request(behaviour, "does")["behaviour"] == behaviour
-
-    def taken(self) -> list[int]:
-        """Return the amounts charged, in minor units."""
-        return self.request("taken", "taken")["amounts_minor"]
 
 
 @pytest.fixture

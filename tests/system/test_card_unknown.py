@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.system.deployment import Reader, create_office, enrol
-from tests.system.test_card_terminal import Terminal
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.hardware.card_terminal import Terminal
+from tests.support.processes.deployment import Reader, create_office, enrol
 
 pytestmark = pytest.mark.full
 

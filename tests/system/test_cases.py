@@ -5,9 +5,8 @@ import shutil
 
 import pytest
 
-from tests.programs import eventually, run, run_ok
-from tests.system.commands import SETTLEMENT, TAPMESH, VENUE
-from tests.system.deployment import (
+from tests.support.processes.commands import SETTLEMENT, TAPMESH, VENUE
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -19,6 +18,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.programs import eventually, run, run_ok
 
 pytestmark = pytest.mark.full
 

@@ -8,13 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.programs import Program, run, run_ok
-from tests.released import EARLY_RELEASES, unpack
-from tests.system.commands import CARD_TERMINAL, VENUE
-from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle
-from tests.system.test_stall import STALL
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CARD_TERMINAL, STALL, VENUE
+from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle
+from tests.support.processes.programs import Program, run, run_ok
+from tests.support.releases import EARLY_RELEASES, unpack
 
 pytestmark = pytest.mark.full
 

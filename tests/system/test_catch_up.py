@@ -13,9 +13,8 @@ from mesh.core.kinds import Lane
 from mesh.replication.backlog import FAR_BEHIND_ENTRIES
 from mesh.shell.devices.device import open_device
 from mesh.shell.storage.own_logs import LogWriter
-from tests.programs import Line, Program, run, run_ok, unwrap
-from tests.system.commands import DOCTOR, STATUS, VENUE
-from tests.system.deployment import (
+from tests.support.processes.commands import DOCTOR, STATUS, VENUE
+from tests.support.processes.deployment import (
     HOST,
     LOCAL_OPTIONS,
     Reader,
@@ -26,9 +25,10 @@ from tests.system.deployment import (
     port_of,
     start_settlement,
 )
-from tests.system.processes import aborts
+from tests.support.processes.nodes import aborts
+from tests.support.processes.programs import Line, Program, run, run_ok, unwrap
 
-WITHHOLDER = "tests.system.withholder:withholder"
+WITHHOLDER = "tests.support.processes.withholder:withholder"
 
 
 def add_history(directory: Path) -> None:

@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.programs import TREE, Line, Program, run_ok
-from tests.released import unpack
-from tests.system.commands import VENUE
-from tests.system.deployment import (
+from tests.support.paths import TREE
+from tests.support.processes.commands import VENUE
+from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
@@ -22,6 +21,8 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.programs import Line, Program, run_ok
+from tests.support.releases import unpack
 
 
 @pytest.fixture

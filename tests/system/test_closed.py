@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from tests.browser import Socket
-from tests.programs import Program, free_udp_port
-from tests.system.commands import READER
-from tests.system.processes import LOOPBACK, Enrolled, own_venue
+from tests.support.network.http_clients import Socket
+from tests.support.processes.commands import READER
+from tests.support.processes.nodes import LOOPBACK, Enrolled, own_venue
+from tests.support.processes.programs import Program, free_udp_port
 
 
 @pytest.mark.proves("S1.17")
@@ -29,7 +29,7 @@ def test_reader_that_starts_on_a_full_disk_says_on_its_page_that_it_is_closed(
         first.quit()
     # A file size limit simulates a full disk.
     full = (require_program("prlimit"), "--fsize=1", "--")
-    with Program("tests.system.inside:enter", *full, READER, *options, "--screen", str(port)) as closed:
+    with Program("tests.support.processes.wrapper:enter", *full, READER, *options, "--screen", str(port)) as closed:
         place = closed.until("closed")
         assert (
             "Serve at another reader" in place["reason"] and "not indicate corruption or data loss" in place["reason"]

@@ -23,13 +23,13 @@ from mesh.shell.net.link import Link
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.probe import Prober, ProbeVerdict
 from mesh.shell.net.tls import client_context
-from tests.factory import Venue
-from tests.hostile.scene import RawLink
-from tests.programs import PATIENCE_S, Program
-from tests.released import EARLY_RELEASES, unpack
-from tests.system.commands import TAPMESH
-from tests.system.deployment import HOST
-from tests.system.processes import Enrolled, own_venue, status, until_linked
+from tests.support.factory import Venue
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import HOST
+from tests.support.processes.nodes import Enrolled, own_venue, status, until_linked
+from tests.support.processes.programs import PATIENCE_S, Program
+from tests.support.releases import EARLY_RELEASES, unpack
+from tests.support.replication.hostile_peers import RawLink
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """The OpenAPI descriptions and webhook signatures against the traffic of running programs.
 
-`tests.system.shop.shop` and `tests.system.test_stock.Shop` check every exchange in every test. The tests here make
+`example_receiver.shop` and `online_shop.Shop` check every exchange in every test. The tests here make
 sure that everything described also occurs.
 """
 
@@ -26,16 +26,16 @@ from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
 from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.limits import SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
 from mesh.web.connection_limit import ConnectionLimit
-from tests.factory import Wristband
-from tests.ondisk.event import wait_until
-from tests.openapi import check_shop, check_webhook, description
-from tests.programs import PATIENCE_S
-from tests.sale_events import BEER, sale_body
-from tests.system.shop import shop
-from tests.system.test_backend_sales import register, until_delivered
-from tests.system.test_backends import gateway, secret_of
-from tests.system.test_stock import Event, Shop
-from tests.unit.gateway.settlement.test_shop import shop as shop_api
+from tests.support.backends.example_receiver import shop
+from tests.support.backends.gateway import gateway, secret_of
+from tests.support.backends.sale_events import BEER, sale_body
+from tests.support.backends.sales import register, until_delivered
+from tests.support.factory import Wristband
+from tests.support.network.openapi import check_shop, check_webhook, description
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import PATIENCE_S
+from tests.support.settlement.online_shop import Event, Shop
+from tests.support.settlement.shop_api import shop as shop_api
 
 __all__ = ["register", "shop_api"]
 pytestmark = pytest.mark.full

@@ -6,14 +6,13 @@ from itertools import count
 import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
-from tests.ondisk.event import wait_until
-from tests.programs import run, run_ok
-from tests.system.bars import clone, enrol_bar, make_venue
-from tests.system.commands import GATEWAY, SETTLEMENT, TAPMESH
-from tests.system.deployment import enrol, load_bootstrap_bundle
-from tests.system.lan import INTERFACE
-from tests.system.test_operator_actions_by_phone import LEDGER, present
-from tests.system.test_phones import phone, until_headline
+from tests.support.couriers.phones import LEDGER, phone, present, until_headline
+from tests.support.network.lan import INTERFACE
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
+from tests.support.processes.deployment import enrol, load_bootstrap_bundle
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run, run_ok
+from tests.support.processes.readers import clone, enrol_bar, make_venue
 
 __all__ = ["phone"]
 pytestmark = pytest.mark.full

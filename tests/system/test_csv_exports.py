@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from mesh.cli import main
 from mesh.core.csv_export import NameCell, NumberCell, encode_csv
-from tests.ondisk.event import unpack_event
-from tests.programs import PATIENCE_S
 from tests.property.evening.outcome import tapmesh
+from tests.support.processes.event import unpack_event
+from tests.support.processes.programs import PATIENCE_S
 
 DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
 NAMES = (

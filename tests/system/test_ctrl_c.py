@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from mesh.commands.running import run_interruptible
-from tests.programs import PATIENCE_S
+from tests.support.processes.programs import PATIENCE_S
 
 
 def test_interrupted_demo_prints_only_aborted() -> None:

@@ -1,6 +1,5 @@
 """The dashboard in Chromium, and `tapmesh dashboard` beside a real device."""
 
-import json
 import os
 import signal
 from dataclasses import replace
@@ -14,17 +13,12 @@ from mesh.dashboard.page import PROBLEM_ROWS_MAX
 from mesh.dashboard.server import TOKEN_FILE
 from mesh.errors import StorageError
 from mesh.shell.net.network import Endpoint
-from tests.chromium import Chromium
-from tests.night_reports import complete_night, festival_night, serving, troubled_night
-from tests.programs import PATIENCE_S, Program, run
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.dashboard import DESKTOP, HEADLINE, HIDDEN_PROBLEMS, PHONE, open_page, wait_for_headline
+from tests.support.night.reports import complete_night, festival_night, serving, troubled_night
+from tests.support.processes.programs import PATIENCE_S, Program, run
 
 COMMAND = "mesh.dashboard.cli:dashboard"
-PHONE, DESKTOP = (390, 844), (1280, 800)
-HEADLINE = "[...document.querySelectorAll('h1')].filter((h) => h.checkVisibility()).map((h) => h.textContent).join()"
-HIDDEN_PROBLEMS = """[...document.querySelectorAll('#problems > ol > li > p')].filter((p) => {
-    const box = p.getBoundingClientRect();
-    return !box.height || box.bottom > innerHeight || box.right > innerWidth;
-}).map((p) => p.textContent)"""
 
 
 @pytest.fixture
@@ -32,16 +26,6 @@ def browser(tmp_path, require_program, monkeypatch):
     monkeypatch.setattr(feed, "pause_after", lambda cpu_s: 0)
     with Chromium(require_program("chromium"), tmp_path / "profile") as started:
         yield started
-
-
-def open_page(browser, address, size=DESKTOP):
-    page = browser.open(address, *size)
-    page.call("Page.bringToFront")
-    return page
-
-
-def wait_for_headline(page, text):
-    page.until(f"{HEADLINE} === {json.dumps(text)}")
 
 
 def test_problems_and_remedies_fit_the_first_screen_at_six_readers_and_at_200(browser, tmp_path):

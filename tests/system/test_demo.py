@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.programs import parse_event
+from tests.support.browser.chromium import Chromium
+from tests.support.processes.programs import parse_event
 
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
 DEMO_S_MAX = 240

@@ -10,9 +10,9 @@ from http.client import HTTPSConnection
 import psycopg
 import pytest
 
-from tests.system.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, poll
-from tests.system.load_balancer import haproxy
-from tests.system.postgres import postgres, server_programs
+from tests.support.network.load_balancer import haproxy
+from tests.support.settlement.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, poll
+from tests.support.settlement.postgres import postgres, server_programs
 
 
 def request_without_certificate(cluster, port, method, path):

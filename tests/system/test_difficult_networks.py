@@ -7,9 +7,17 @@ from contextlib import ExitStack
 import pytest
 
 from mesh.core.kinds import Role
-from tests.system.commands import NODE
-from tests.system.lan import INTERFACE
-from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, until_linked, until_note, until_stored
+from tests.support.network.lan import INTERFACE
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import (
+    NO_HEARTBEATS,
+    Enrolled,
+    aborts,
+    own_venue,
+    until_linked,
+    until_note,
+    until_stored,
+)
 
 pytestmark = pytest.mark.full
 

@@ -23,11 +23,11 @@ from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, measure_fsync
 from mesh.shell.doctor.network import NetworkSurvey
 from mesh.shell.net.mdns import OwnAddress
 from mesh.shell.service.program import RELEASE_YEAR
-from tests.joining import LOOPBACK, make_event, open_for_joining
-from tests.programs import free_udp_port, run
-from tests.system.commands import DOCTOR
-from tests.system.processes import Enrolled, aborts, own_venue
-from tests.unit.gateway.test_proxy import environment
+from tests.support.devices.joining import LOOPBACK, make_event, open_for_joining
+from tests.support.network.proxy import environment
+from tests.support.processes.commands import DOCTOR
+from tests.support.processes.nodes import Enrolled, aborts, own_venue
+from tests.support.processes.programs import free_udp_port, run
 
 __all__ = ["environment"]
 

@@ -15,14 +15,14 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.programs import free_tcp_ports, run_ok
-from tests.system import load_balancer
-from tests.system.busy_venue import BusyVenue
-from tests.system.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, poll
-from tests.system.commands import SETTLEMENT
-from tests.system.daemons import Daemon
-from tests.system.deployment import enrol, ledger_report, peer_option, start_settlement
-from tests.system.uploader import PRICE_MINOR
+from tests.support.network import load_balancer
+from tests.support.processes.commands import SETTLEMENT
+from tests.support.processes.daemons import Daemon
+from tests.support.processes.deployment import enrol, ledger_report, peer_option, start_settlement
+from tests.support.processes.programs import free_tcp_ports, run_ok
+from tests.support.settlement.busy_venue import BusyVenue
+from tests.support.settlement.cluster import DEPLOY, HOST, PatroniCluster, SynchronousPair, poll
+from tests.support.settlement.uploader import PRICE_MINOR
 
 TOTALS = ("taps", "cards", "accounts", "sales_minor", "balanced", "sold", "left", "cash", "conflicts", "set_aside")
 

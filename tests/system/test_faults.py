@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from tests.programs import eventually, run, run_ok
-from tests.system.commands import TAPMESH, VENUE
-from tests.system.deployment import (
+from tests.support.night.commands import night
+from tests.support.processes.commands import TAPMESH, VENUE
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -21,7 +21,7 @@ from tests.system.deployment import (
     start_settlement,
     stop,
 )
-from tests.system.test_night import night
+from tests.support.processes.programs import eventually, run, run_ok
 
 
 class Webhook(BaseHTTPRequestHandler):

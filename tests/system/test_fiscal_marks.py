@@ -16,10 +16,10 @@ from mesh.core.kinds import Kind, Lane
 from mesh.demo.shifted_clock import set_clock_offset
 from mesh.entries.sale import decode_sale
 from mesh.shell.identity.keys import load_identity
-from tests.programs import Line, Program, run_ok
-from tests.system.commands import COURIER, GATEWAY, SETTLEMENT, STATUS, VENUE
-from tests.system.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option, use_database
-from tests.system.processes import until_in_sync
+from tests.support.processes.commands import COURIER, GATEWAY, SETTLEMENT, STATUS, VENUE
+from tests.support.processes.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option, use_database
+from tests.support.processes.nodes import until_in_sync
+from tests.support.processes.programs import Line, Program, run_ok
 
 DEVICES: Final = {"bar": ("reader", "till"), "gate": ("gateway",), "books": ("settlement",), "phone": ("courier",)}
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.fiscal_world import FISH
-from tests.programs import Program
-from tests.system.commands import TAPMESH
-from tests.system.metrics import fetch, until_metric
-from tests.system.test_fiscal import world
+from tests.support.fiscal.processes import world
+from tests.support.fiscal.simulation import FISH
+from tests.support.network.metrics import fetch, until_metric
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.programs import Program
 
 __all__ = ["world"]
 

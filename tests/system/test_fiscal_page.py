@@ -11,10 +11,11 @@ from typing import Final
 
 import pytest
 
-from tests.programs import PATIENCE_S, TREE, run, unwrap
-from tests.system.commands import CATALOGUE, VENUE
-from tests.system.deployment import create_office
-from tests.system.test_fiscal import World
+from tests.support.fiscal.processes import World
+from tests.support.paths import TREE
+from tests.support.processes.commands import CATALOGUE, VENUE
+from tests.support.processes.deployment import create_office
+from tests.support.processes.programs import PATIENCE_S, run, unwrap
 
 PAGE: Final = TREE / "docs" / "FISCAL.md"
 _FENCE: Final = re.compile(r"^```sh ?(?P<how>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)

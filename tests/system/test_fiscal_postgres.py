@@ -19,14 +19,14 @@ from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.core.fiscal_mark import verify_mark
 from mesh.core.kinds import Lane, Role
 from mesh.shell.identity.keys import load_identity
-from tests.factory import LogWriter
-from tests.fiscal_world import FISH
-from tests.ondisk.event import wait_until
-from tests.programs import run_ok, unwrap
-from tests.system.commands import SETTLEMENT
-from tests.system.deployment import start_settlement, stop, use_database
-from tests.system.postgres import postgres, server_programs
-from tests.system.test_fiscal import World
+from tests.support.factory import LogWriter
+from tests.support.fiscal.processes import World
+from tests.support.fiscal.simulation import FISH
+from tests.support.processes.commands import SETTLEMENT
+from tests.support.processes.deployment import start_settlement, stop, use_database
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run_ok, unwrap
+from tests.support.settlement.postgres import postgres, server_programs
 
 
 class Site(World):

@@ -12,8 +12,8 @@ import pytest
 
 from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash
-from tests.programs import PATIENCE_S, Program, run
-from tests.system.deployment import HOST
+from tests.support.processes.deployment import HOST
+from tests.support.processes.programs import PATIENCE_S, Program, run
 
 TRIAL = "gateway.fiscal_trial.__main__:fiscal_trial"
 Answer = tuple[int, dict[str, Any], http.client.HTTPResponse]

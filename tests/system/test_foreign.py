@@ -10,12 +10,12 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.shell.net.discovery import SERVICE_TYPE
-from tests.factory import Venue
-from tests.programs import Program
-from tests.system.commands import NODE
-from tests.system.foreign import PROGRAMS, avahi
-from tests.system.lan import Host, Lan
-from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, status, stop, until_stored
+from tests.support.factory import Venue
+from tests.support.network.avahi import PROGRAMS, avahi
+from tests.support.network.lan import Host, Lan
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import NO_HEARTBEATS, Enrolled, aborts, own_venue, status, stop, until_stored
+from tests.support.processes.programs import Program
 
 TXT_BYTES_MAX = 200
 """The recommended maximum size of a TXT record (RFC 6763, section 6.2)."""
@@ -90,7 +90,9 @@ def _keeps_the_rules_of_txt_records(texts: tuple[str, ...]) -> None:
 def test_two_venues_on_one_network_never_dial_each_other(place: Lan, programs: ExitStack, tmp_path: Path) -> None:
     """Devices of the two venues start alternately, so each receives announcements from both."""
     switch = programs.enter_context(
-        Program("tests.system.inside:enter", *place.core.inside, "--", "tests.system.dials:watch")
+        Program(
+            "tests.support.processes.wrapper:enter", *place.core.inside, "--", "tests.support.network.sniffer:watch"
+        )
     )
     switch.until("ready")
     venues = {name: Venue(name) for name in ("Riverside", "Hillside")}

@@ -5,12 +5,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.ondisk.event import wait_until
-from tests.ondisk.test_released_supplements import is_acknowledged
-from tests.programs import run, run_ok
-from tests.released import EARLY_RELEASES, unpack
-from tests.system.commands import CATALOGUE, TAPMESH, VENUE
-from tests.system.deployment import (
+from tests.support.fiscal.processes import is_acknowledged
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.processes.commands import CATALOGUE, TAPMESH, VENUE
+from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
@@ -21,7 +19,9 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.network_printer import NetworkPrinter
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run, run_ok
+from tests.support.releases import EARLY_RELEASES, unpack
 
 SELLER = (
     *("--seller-name", "Riverside SAS", "--seller-address", "1 rue du Port, 75012 Paris"),

@@ -26,9 +26,10 @@ from reader.card import card_id
 from reader.chips.image import load_image, save_image
 from reader.chips.ntag_memory import slots_of
 from reader.chips.timing import LAYOUTS, Chip
-from tests.programs import PATIENCE_S, Line, run_ok
-from tests.system.commands import SETTLEMENT, VENUE, WRISTBAND
-from tests.system.deployment import (
+from tests.support.network.malformed_requests import odd_requests, send_raw
+from tests.support.network.slow_proxy import slow_line
+from tests.support.processes.commands import SETTLEMENT, VENUE, WRISTBAND
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -39,8 +40,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.slow_line import slow_line
-from tests.system.test_odd_requests import odd_requests, send_raw
+from tests.support.processes.programs import PATIENCE_S, Line, run_ok
 
 CEILING_MINOR: Final = 15_000
 FORGED_MINOR: Final = 500_000

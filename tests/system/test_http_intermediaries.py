@@ -19,14 +19,14 @@ from mesh.limits import SHOP_CONNECTIONS_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
-from tests.programs import PATIENCE_S, eventually
-from tests.system.daemons import Daemon
-from tests.system.deployment import start_settlement
-from tests.system.shop import reserved_port
-from tests.system.test_settlement import connected, night, runs_of, send_all, world
-from tests.system.test_stock import Shop
-from tests.unit.gateway.backends.test_webhook import venue_config, write_certificate
-from tests.unit.gateway.test_proxy import environment
+from tests.support.backends.example_receiver import reserved_port
+from tests.support.backends.webhook import venue_config, write_certificate
+from tests.support.network.proxy import environment
+from tests.support.processes.daemons import Daemon
+from tests.support.processes.deployment import start_settlement
+from tests.support.processes.programs import PATIENCE_S, eventually
+from tests.support.settlement.online_shop import Shop
+from tests.support.settlement.service import batches_of, connected, night, send_all, world
 
 __all__ = ["environment", "world"]
 
@@ -87,7 +87,7 @@ async def test_settlement_over_mutual_tls_through_a_proxy(world, tinyproxy, use_
     with world.service() as service:
         address = service.until("ready")["address"]
         async with connected(world, "gateway", address) as client:
-            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+            assert await send_all(client, batches_of(night(world.venue)), 8) == 75
         assert log.read_text(encoding="utf-8").count(f"CONNECT {address.removeprefix('https://')} ") == 1
         identity = load_identity(world.directory / "gateway")
         with pytest.raises(NotSettlementService, match="revoked"):
@@ -102,7 +102,7 @@ async def test_local_service_is_reached_directly_if_the_proxy_fails(world, tinyp
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
             await client.heads()
             await client.close()
-            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+            assert await send_all(client, batches_of(night(world.venue)), 8) == 75
     assert log.read_text(encoding="utf-8").count("CONNECT 127") == ("wrong" in url), "the proxy is asked only once"
 
 

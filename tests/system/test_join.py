@@ -22,10 +22,10 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.office.revoke import retire
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.system.lock import lock_directory
-from tests.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
-from tests.programs import Program, run, run_ok, unwrap
-from tests.system.commands import JOIN, TAPMESH, VENUE
-from tests.system.deployment import create_office
+from tests.support.devices.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
+from tests.support.processes.commands import JOIN, TAPMESH, VENUE
+from tests.support.processes.deployment import create_office
+from tests.support.processes.programs import Program, run, run_ok, unwrap
 
 LIST = "name,roles,zone\nBar A,reader,north\nBar B,reader till,south\nPhone,courier,\n"
 CUT_STEP_BYTES = 97

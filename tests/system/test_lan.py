@@ -15,8 +15,12 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Role
-from tests.programs import TREE, Program
-from tests.system.bars import (
+from tests.support.network.lan import Host, Lan
+from tests.support.paths import TREE
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import NO_HEARTBEATS, Enrolled, aborts, own_venue, until_stored
+from tests.support.processes.programs import Program
+from tests.support.processes.readers import (
     Bar,
     clone,
     enrol_bar,
@@ -30,9 +34,6 @@ from tests.system.bars import (
     stored_tap_ids,
     until_converged,
 )
-from tests.system.commands import NODE
-from tests.system.lan import Host, Lan
-from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, until_stored
 
 
 @pytest.mark.proves("M1", "M3", "M4")

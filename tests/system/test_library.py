@@ -14,8 +14,8 @@ from mesh.node.index import CHECKPOINT_FORMAT
 from mesh.node.member import host_of
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from tests.programs import eventually, free_tcp_ports
 from tests.support.library import HOST, PATIENCE_S, forge, run_script, save_programs
+from tests.support.processes.programs import eventually, free_tcp_ports
 
 pytestmark = pytest.mark.full
 

@@ -13,10 +13,10 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.shell.system.log_format import LOG_FORMAT_VARIABLE
-from tests.programs import PATIENCE_S, Forked, run
-from tests.system.commands import NODE
-from tests.system.processes import Enrolled, own_venue
-from tests.system.shop import Bar
+from tests.support.backends.example_receiver import Bar
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import Enrolled, own_venue
+from tests.support.processes.programs import PATIENCE_S, Forked, run
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
 UNKNOWN_ZONE = "zone 'south' is not in the venue configuration"

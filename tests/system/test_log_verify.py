@@ -14,11 +14,11 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.shell.service.status_socket import SOCKET_FILE
 from mesh.shell.storage.store import BatchStore, Durability
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.harness import runs_of
-from tests.programs import eventually, run, unwrap
-from tests.system.commands import LOG
-from tests.system.processes import Enrolled, aborts, own_venue, until_stored
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.processes.commands import LOG
+from tests.support.processes.nodes import Enrolled, aborts, own_venue, until_stored
+from tests.support.processes.programs import eventually, run, unwrap
+from tests.support.replication.network import runs_of
 
 NO_PREV = bytes(32)
 

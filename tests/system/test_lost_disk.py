@@ -11,12 +11,12 @@ import pytest
 from mesh.core.kinds import Kind, Role
 from mesh.entries.tap_body import TapBody
 from mesh.shell.identity.keys import load_identity
-from tests.factory import LogWriter, Wristband
-from tests.office import write_office
-from tests.programs import Line, Program, run, run_ok, unwrap
-from tests.system.commands import DEVICE, LOG, NODE, VENUE
-from tests.system.deployment import enrol
-from tests.system.processes import REPLICA_OPTIONS, Enrolled, own_venue, stop, until_stored
+from tests.support.devices.office import write_office
+from tests.support.factory import LogWriter, Wristband
+from tests.support.processes.commands import DEVICE, LOG, NODE, VENUE
+from tests.support.processes.deployment import enrol
+from tests.support.processes.nodes import REPLICA_OPTIONS, Enrolled, own_venue, stop, until_stored
+from tests.support.processes.programs import Line, Program, run, run_ok, unwrap
 
 SHOWN_ALONE, SHOWN_TWICE = 800, (100, 200)
 

@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from tests.factory import LogWriter, Venue, Wristband
-from tests.programs import Program, run, unwrap
-from tests.system.commands import NODE
-from tests.system.processes import (
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import (
     Enrolled,
     aborts,
     own_venue,
@@ -22,6 +21,7 @@ from tests.system.processes import (
     until_note,
     until_stored,
 )
+from tests.support.processes.programs import Program, run, unwrap
 
 
 @pytest.mark.proves("M1")

@@ -18,10 +18,10 @@ from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.program import RELEASE_YEAR, clock_warning
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from tests.factory import LogWriter, Wristband
-from tests.programs import Program, run, unwrap
-from tests.system.commands import NODE
-from tests.system.processes import Enrolled, aborts, own_venue, status, stop, until_note, until_stored
+from tests.support.factory import LogWriter, Wristband
+from tests.support.processes.commands import NODE
+from tests.support.processes.nodes import Enrolled, aborts, own_venue, status, stop, until_note, until_stored
+from tests.support.processes.programs import Program, run, unwrap
 
 YEAR_S = 365.2425 * 24 * 3600
 
@@ -35,7 +35,7 @@ def test_node_without_any_network_interface_runs_and_says_so(
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     bar.append(*aborts(2))
     options = ["run", "--dir", str(bar.directory), "--zone", "north", "--json"]
-    with Program("tests.system.inside:enter", unshare, "--net", "--", NODE, *options) as program:
+    with Program("tests.support.processes.wrapper:enter", unshare, "--net", "--", NODE, *options) as program:
         assert program.until("ready")["entries"] == 3
         assert "sales continue" in until_note(program, "no network")
         assert status(program)["links"] == []

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from tests.factory import LogWriter, Wristband
-from tests.programs import run
-from tests.system.commands import LOG
-from tests.system.processes import Enrolled, aborts, own_venue, status
+from tests.support.factory import LogWriter, Wristband
+from tests.support.processes.commands import LOG
+from tests.support.processes.nodes import Enrolled, aborts, own_venue, status
+from tests.support.processes.programs import run
 
 
 def test_logs_of_a_running_device_can_be_read(tmp_path: Path) -> None:

@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Role
-from tests.programs import run
-from tests.system.commands import COURIER
-from tests.system.processes import (
+from tests.support.processes.commands import COURIER
+from tests.support.processes.nodes import (
     Enrolled,
     aborts,
     own_venue,
@@ -20,6 +19,7 @@ from tests.system.processes import (
     until_note,
     until_stored,
 )
+from tests.support.processes.programs import run
 
 
 @pytest.mark.proves("M5")

@@ -14,10 +14,11 @@ from gateway.forwarding.metrics import BACKLOG_FILE, OBSERVE_S, encode_backlog_a
 from mesh.core.kinds import Kind, Role
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.version import VERSION
-from tests.factory import LogWriter, Wristband
-from tests.programs import Program, eventually, run, run_ok
-from tests.system.commands import GATEWAY, SETTLEMENT, STATUS, TAPMESH, VENUE
-from tests.system.deployment import (
+from tests.support.backends.example_receiver import Bar, reserved_port
+from tests.support.factory import LogWriter, Wristband
+from tests.support.network.metrics import METRICS, Scrape, fetch, until_metric
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, STATUS, TAPMESH, VENUE
+from tests.support.processes.deployment import (
     HOST,
     LOCAL_OPTIONS,
     Reader,
@@ -26,9 +27,8 @@ from tests.system.deployment import (
     load_bootstrap_bundle,
     peer_option,
 )
-from tests.system.metrics import METRICS, Scrape, fetch, until_metric
-from tests.system.processes import Enrolled, aborts, own_venue, stop
-from tests.system.shop import Bar, reserved_port
+from tests.support.processes.nodes import Enrolled, aborts, own_venue, stop
+from tests.support.processes.programs import Program, eventually, run, run_ok
 
 
 def start_gateway(bar, upstream):

@@ -18,9 +18,19 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Role
-from tests.programs import Program
-from tests.system.commands import COURIER, NODE
-from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue, status, stop, until_in_sync, until_stored
+from tests.support.network.lan import may_make_namespaces
+from tests.support.processes.commands import COURIER, NODE
+from tests.support.processes.nodes import (
+    NO_HEARTBEATS,
+    Enrolled,
+    aborts,
+    own_venue,
+    status,
+    stop,
+    until_in_sync,
+    until_stored,
+)
+from tests.support.processes.programs import Program
 
 ADDRESSES = {"north": ("10.77.1.1", "10.77.1.2"), "south": ("10.77.2.1", "10.77.2.2")}
 
@@ -70,7 +80,7 @@ class Zones:
     def program(self, place: str, command: str, device: Enrolled, zone: str) -> Program:
         prefix = (self.ip, "netns", "exec", self.inside(place), "--")
         options = ("--dir", device.directory, "--zone", zone, "--json", NO_HEARTBEATS)
-        return Program("tests.system.inside:enter", *prefix, command, "run", *options)
+        return Program("tests.support.processes.wrapper:enter", *prefix, command, "run", *options)
 
     def reaches(self, place: str, address: str) -> bool:
         """Return True if the namespace has a route to this address."""
@@ -101,7 +111,7 @@ def test_courier_carries_logs_between_zones_that_have_no_route_to_each_other(
     tmp_path: Path, require_program: Callable[[str], str], require_system: Callable[[bool, str], None]
 ) -> None:
     ip = require_program("ip")
-    require_system(_may_make_namespaces(ip), "this user may not make network namespaces (root may)")
+    require_system(may_make_namespaces(ip), "this user may not make network namespaces (root may)")
     venue = own_venue()
     bars = {zone: Enrolled(venue, tmp_path, f"{zone} bar", Role.READER) for zone in ADDRESSES}
     phone = Enrolled(venue, tmp_path, "phone", Role.COURIER)
@@ -132,10 +142,3 @@ def test_courier_carries_logs_between_zones_that_have_no_route_to_each_other(
     assert bars["north"].logs() == bars["south"].logs() == phone.logs()
     for program in (north, south):
         assert {line["peer"] for line in program.seen if line["event"] == "met"} == {"phone"}
-
-
-def _may_make_namespaces(ip: str) -> bool:
-    name = f"tapmesh-{secrets.token_hex(3)}"
-    made = subprocess.run([ip, "netns", "add", name], check=False, capture_output=True).returncode == 0
-    subprocess.run([ip, "netns", "delete", name], check=False, capture_output=True)
-    return made

@@ -21,8 +21,8 @@ from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
 from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice, SealKind
 from reader.chips.radio import Radio, open_radio
-from tests.programs import Program, free_udp_port, run, run_ok
-from tests.system.commands import WRISTBAND
+from tests.support.processes.commands import WRISTBAND
+from tests.support.processes.programs import Program, free_udp_port, run, run_ok
 
 OLD, NEW = b"\x01" * SIGNED_RECORD_BYTES, bytes(range(1, SIGNED_RECORD_BYTES + 1))
 POLLS_MAX = 2000

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import ExitStack, closing
-from itertools import count
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -12,36 +11,19 @@ import pytest
 from mesh.core.kinds import Kind
 from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from tests.programs import Line, Program, run, run_ok, unwrap
-from tests.system.commands import READER, WRISTBAND
-from tests.system.deployment import Reader, create_office, enrol
+from tests.support.hardware.nfc_reader import band, bar, outcome, venue
+from tests.support.processes.commands import READER, WRISTBAND
+from tests.support.processes.deployment import Reader
+from tests.support.processes.programs import run, run_ok, unwrap
+
+__all__ = ["band", "bar", "venue"]  # Fixtures.
+
 
 LATENCY = "mesh.commands.latency:latency"
-TELLING_IMPORTS = "tests.telling_imports:reader"
+TELLING_IMPORTS = "tests.support.processes.import_tracer:reader"
 
 
 STAGES = ["sense", "read", "verify", "risk", "seal", "intent", "write", "read_back", "commit"]
-NUMBERS = count(1)
-"""Device names must be unique within the shared venue."""
-
-
-@pytest.fixture(scope="module")
-def venue(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return create_office(tmp_path_factory.mktemp("venue") / "event")
-
-
-@pytest.fixture
-def bar(venue: Path, tmp_path: Path, stack: ExitStack) -> Reader:
-    return Reader(enrol(venue, f"Bar {next(NUMBERS)}", "reader", "till", directory=tmp_path / "bar"), stack)
-
-
-@pytest.fixture
-def band(tmp_path: Path) -> Path:
-    return tmp_path / "band"
-
-
-def outcome(reader: Program) -> Line:
-    return reader.until("green", "red")
 
 
 @pytest.mark.proves("S1.1", "S2.2", "S2.10")

@@ -5,10 +5,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.programs import eventually, run, run_ok
-from tests.released import unpack
-from tests.system.commands import TAPMESH
-from tests.system.deployment import (
+from tests.support.night.commands import count_and_close, night, sell, states
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -19,6 +18,8 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.programs import eventually, run, run_ok
+from tests.support.releases import unpack
 
 OFFLINE = ("--no-mdns", "--interface", HOST)
 
@@ -27,28 +28,6 @@ OFFLINE = ("--no-mdns", "--interface", HOST)
 def stack():
     with ExitStack() as stack:
         yield stack
-
-
-def night(directory, *options):
-    result = run(TAPMESH, "night", "--dir", directory, "--json", *options)
-    report = json.loads(result.stdout or pytest.fail(result.stderr))
-    assert result.returncode == (0 if report["is_complete"] else 6)
-    return report
-
-
-def states(report):
-    return {device["name"]: device["state"] for device in report["devices"]}
-
-
-def sell(bar, amount):
-    bar.request("float 100")
-    bar.request(f"sale {amount}")
-    bar.request("cash", "paid")
-
-
-def count_and_close(bar, counted):
-    bar.request(f"count {counted}", "report")
-    bar.request("close", "closed")
 
 
 @pytest.mark.full

@@ -7,12 +7,12 @@ import json
 import pytest
 import trio
 
-from tests.chromium import Chromium
-from tests.couriers import Phone, Place
-from tests.programs import Program, eventually, run, run_ok
-from tests.system.bars import clone
-from tests.system.commands import TAPMESH
-from tests.system.deployment import (
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.dashboard import DESKTOP, HIDDEN_PROBLEMS, PHONE, open_page, wait_for_headline
+from tests.support.couriers.site import Phone, Place
+from tests.support.night.commands import count_and_close, night, sell, states
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -24,8 +24,8 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.test_dashboard import DESKTOP, HIDDEN_PROBLEMS, PHONE, open_page, wait_for_headline
-from tests.system.test_night import count_and_close, night, sell, states
+from tests.support.processes.programs import Program, eventually, run, run_ok
+from tests.support.processes.readers import clone
 
 SERVE_PHONES = f"--phones={HOST}:0"
 SHOWN_PROBLEMS = """[...document.querySelectorAll('#problems > ol > li')].map(

@@ -5,9 +5,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.programs import eventually, run, run_ok
-from tests.system.commands import TAPMESH
-from tests.system.deployment import (
+from tests.support.hardware.hsm import hsm  # noqa: F401  a fixture
+from tests.support.night.commands import count_and_close, night, sell
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
@@ -17,8 +18,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.test_night import count_and_close, night, sell
-from tests.system.test_pkcs11 import hsm  # noqa: F401  a fixture
+from tests.support.processes.programs import eventually, run, run_ok
 
 
 def enrol_with_token(office, name, uri):

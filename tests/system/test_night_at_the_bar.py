@@ -5,9 +5,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.programs import Program, eventually, run, run_ok
-from tests.system.commands import TAPMESH
-from tests.system.deployment import HOST, Reader, create_office, enrol, load_bootstrap_bundle, peer_option
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import HOST, Reader, create_office, enrol, load_bootstrap_bundle, peer_option
+from tests.support.processes.programs import Program, eventually, run, run_ok
 
 pytestmark = pytest.mark.full
 

@@ -7,10 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.programs import TREE, run, run_ok, unwrap
-from tests.released import RELEASES, unpack
-from tests.system.commands import VENUE
-from tests.system.deployment import Reader, ledger_report, peer_option, port_of, start_gateway, start_settlement
+from tests.support.paths import TREE
+from tests.support.processes.commands import VENUE
+from tests.support.processes.deployment import (
+    Reader,
+    ledger_report,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+)
+from tests.support.processes.programs import run, run_ok, unwrap
+from tests.support.releases import RELEASES, unpack
 
 
 @pytest.mark.proves("C11")

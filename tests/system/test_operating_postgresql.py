@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.programs import run_ok
-from tests.system.cluster import HOST, Cluster, SynchronousPair
-from tests.system.commands import SETTLEMENT
-from tests.system.deployment import create_office, enrol, ledger_report, start_settlement
-from tests.system.load_balancer import LoadBalancer
-from tests.system.test_operating import POSTGRESQL_PAGE, Machines, blocks, install_command
-from tests.system.uploader import PRICE_MINOR, Uploader
+from tests.support.network.load_balancer import LoadBalancer
+from tests.support.processes.commands import SETTLEMENT
+from tests.support.processes.deployment import create_office, enrol, ledger_report, start_settlement
+from tests.support.processes.manual import POSTGRESQL_PAGE, Machines, blocks, install_command
+from tests.support.processes.programs import run_ok
+from tests.support.settlement.cluster import HOST, Cluster, SynchronousPair
+from tests.support.settlement.uploader import PRICE_MINOR, Uploader
 
 MACHINES = ("settlement-a", "settlement-b")
 

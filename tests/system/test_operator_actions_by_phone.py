@@ -6,30 +6,16 @@ import shutil
 import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
-from tests.ondisk.event import wait_until
-from tests.programs import run, run_ok
-from tests.system.bars import clone, enrol_bar, make_venue, open_all
-from tests.system.commands import GATEWAY, SETTLEMENT, TAPMESH
-from tests.system.deployment import enrol, ledger_report, load_bootstrap_bundle
-from tests.system.lan import INTERFACE
-from tests.system.postgres import postgres
-from tests.system.test_phones import open_bar, phone, until_headline
-from tests.system.wristbands import until_gone
+from tests.support.couriers.phones import LEDGER, open_bar, phone, present, until_headline
+from tests.support.network.lan import INTERFACE
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
+from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run, run_ok
+from tests.support.processes.readers import clone, enrol_bar, make_venue, open_all
+from tests.support.settlement.postgres import postgres
 
 __all__ = ["phone"]
-LEDGER = "127.0.0.1:7443"
-
-
-def present(bar, wristband, *orders):
-    """Hold a wristband to a reader for these orders, and return the last outcome."""
-    bar.present(wristband)
-    for order in orders[:-1]:
-        bar.pay(order)
-    bar.order(orders[-1])
-    outcome = bar.outcome()
-    bar.remove_wristband()
-    until_gone(bar.running)
-    return outcome
 
 
 def is_acknowledged(bar):

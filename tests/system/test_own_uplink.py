@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from tests.ondisk.event import Event
-from tests.system.deployment import LISTEN, create_office, enrol
+from tests.support.processes.deployment import LISTEN, create_office, enrol
+from tests.support.processes.event import Event
 
 
 @pytest.mark.full

@@ -9,8 +9,9 @@ import zipfile
 
 import pytest
 
-from tests.programs import TREE, free_tcp_ports
 from tests.support.library import PAYMENT_MODULES, run_script, save_programs
+from tests.support.paths import TREE
+from tests.support.processes.programs import free_tcp_ports
 from tools.version import source_version
 
 pytestmark = pytest.mark.full

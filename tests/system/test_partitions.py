@@ -23,12 +23,12 @@ from gateway.settlement.rows import LedgerUnavailable, OrderRow
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.errors import PeerError
-from tests.programs import PATIENCE_S
-from tests.system.cluster import HOST, SWITCH, PatroniCluster, poll
-from tests.system.commands import SETTLEMENT
-from tests.system.deployment import enrol, stop, use_database
-from tests.system.test_stock import Event
-from tests.system.uploader import PRICE_MINOR, Uploader
+from tests.support.processes.commands import SETTLEMENT
+from tests.support.processes.deployment import enrol, stop, use_database
+from tests.support.processes.programs import PATIENCE_S
+from tests.support.settlement.cluster import HOST, SWITCH, PatroniCluster, poll
+from tests.support.settlement.online_shop import Event
+from tests.support.settlement.uploader import PRICE_MINOR, Uploader
 
 BEERS = 50_000
 PORT = 7451

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.programs import Program
-from tests.released import unpack
-from tests.system.bars import NFC_PORT, stop, stored_logs, stored_tap_ids
-from tests.system.commands import READER
-from tests.system.test_phones import PAGE, PHONE, bars, done_at, phone
-from tests.webdriver import Firefox, WebKit
+from tests.support.browser.webdriver import Firefox, WebKit
+from tests.support.couriers.phones import PAGE, PHONE, bars, done_at, phone
+from tests.support.processes.commands import READER
+from tests.support.processes.programs import Program
+from tests.support.processes.readers import NFC_PORT, stop, stored_logs, stored_tap_ids
+from tests.support.releases import unpack
 
 __all__ = ["bars", "phone"]
 pytestmark = pytest.mark.full
@@ -140,7 +140,9 @@ def test_either_page_carries_between_a_released_bar_and_this_version(release, fi
     tree = unpack(release, tmp_path / "release")
     wrapper = (*south.host.namespace.inside, "env", f"--chdir={tree}", f"PYTHONPATH={tree}")
     options = ("--dir", south.directory, "--device", f"udp:127.0.0.1:{NFC_PORT}", "--json", "--until-eof", "--phones")
-    south.reader = programs.enter_context(Program("tests.system.inside:enter", *wrapper, "--", READER, "run", *options))
+    south.reader = programs.enter_context(
+        Program("tests.support.processes.wrapper:enter", *wrapper, "--", READER, "run", *options)
+    )
     south.reader.until("phones")
     phone.walk(first)
     page = phone.open()

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.programs import TREE
+from tests.support.browser.chromium import Chromium
+from tests.support.paths import TREE
 
 pytestmark = pytest.mark.full
 LOG = "ab" * 16

@@ -8,28 +8,34 @@ from __future__ import annotations
 
 import random
 import shutil
-from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
-from tests.chromium import Chromium, Page
-from tests.programs import run, run_ok
-from tests.system.bars import Bar, clone, enrol_bar, make_venue, stop, stored_logs, stored_tap_ids
-from tests.system.commands import GATEWAY, SETTLEMENT, VENUE
-from tests.system.deployment import enrol, ledger_report, load_bootstrap_bundle
-from tests.system.lan import INTERFACE, Host, Lan
-from tests.system.processes import NO_HEARTBEATS, status
-from tests.system.shop import Shop, shop
+from tests.support.backends.example_receiver import Shop, shop
+from tests.support.couriers.phones import (
+    PLACES,
+    Phone,
+    bars,
+    done_at,
+    phone,
+    start_reader,
+    until_headline,
+)
+from tests.support.network.lan import INTERFACE, Lan
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, VENUE
+from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle
+from tests.support.processes.nodes import NO_HEARTBEATS, status
+from tests.support.processes.programs import run, run_ok
+from tests.support.processes.readers import Bar, clone, stop, stored_logs, stored_tap_ids
 
-PAGE: Final = f"http://{ACCESS_POINT[0]}/"
-PHONE: Final = (390, 844)
+__all__ = ["bars", "phone"]  # Fixtures.
+
+
 WALKS: Final = 20
-PLACES: Final = {"north": "bar north", "south": "bar south", "gate": "gateway"}
 DAMAGE: Final = """
 inStore('readonly', at => at('parcels').getAllKeys()).then(async keys => {
   const key = keys[Math.floor(keys.length / 2)], parcel = new Uint8Array(await get('parcels', key));
@@ -37,68 +43,6 @@ inStore('readonly', at => at('parcels').getAllKeys()).then(async keys => {
   await inStore('readwrite', at => at('parcels').put(parcel.buffer, key));
 })
 """
-
-
-@dataclass
-class Phone:
-    """A staff phone's browser, whose profile survives restarts."""
-
-    host: Host
-    place: Lan
-    program: str
-    profile: Path
-    stack: ExitStack = field(default_factory=ExitStack)
-
-    def open(self) -> Page:
-        """Start the browser, or start it again, on the page."""
-        browser = Chromium(self.program, self.profile, inside=self.host.namespace.inside)
-        return self.stack.enter_context(browser).open(PAGE, *PHONE)
-
-    def kill(self) -> None:
-        """Kill the browser, as a phone does under memory pressure."""
-        self.stack.close()
-
-    def walk(self, zone: str = "") -> None:
-        """Leave the current network, and join `zone` if given."""
-        self.place.cut(self.host)
-        # A phone forgets hardware addresses when it changes Wi-Fi. The kernel may not notice so short a loss of link.
-        self.host.namespace.ip(f"neighbour flush dev {INTERFACE}")
-        if zone:
-            self.place.plug(self.host, zone)
-
-
-@pytest.fixture
-def phone(place: Lan, require_program: Callable[[str], str], tmp_path: Path) -> Iterator[Phone]:
-    host = place.host("phone", "nowhere")
-    host.namespace.ip(f"address add 192.168.84.20/24 dev {INTERFACE}")
-    made = Phone(host, place, require_program("chromium"), tmp_path / "profile")
-    yield made
-    made.kill()
-
-
-def open_bar(bar: Bar) -> None:
-    """Start a reader that is also an access point."""
-    bar.host.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
-    start_reader(bar)
-
-
-def start_reader(bar: Bar, *options: str) -> None:
-    bar.open("--phones", *options)
-    bar.running.until("phones")
-
-
-def until_headline(page: Page, word: str) -> None:
-    page.until(f"element('#word').textContent === {word!r}")
-
-
-@pytest.fixture
-def bars(place: Lan, programs: ExitStack, tmp_path: Path) -> list[Bar]:
-    """One bar in each of two disconnected zones."""
-    venue = make_venue(tmp_path / "venue", "Riverside")
-    made = [enrol_bar(venue, place.host(f"bar {zone}", zone), tmp_path, programs) for zone in ("north", "south")]
-    for bar in made:
-        open_bar(bar)
-    return made
 
 
 @pytest.mark.proves("C6")
@@ -195,11 +139,6 @@ def open_gate(place: Lan, venue: Path, directory: Path, programs: ExitStack) -> 
     gateway = programs.enter_context(host.program(GATEWAY, "run", *options, "--phones"))
     gateway.until("phones")
     return backend
-
-
-def done_at(page: Page, zone: str) -> None:
-    """Wait until the phone has finished its exchange in this zone."""
-    page.until(f"here?.place === {PLACES[zone]!r} && state === here.state && !transfers.length")
 
 
 @pytest.mark.soak

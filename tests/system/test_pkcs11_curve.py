@@ -6,8 +6,8 @@ import os
 import subprocess
 import sys
 
-from tests.programs import TREE
-from tests.system.test_pkcs11 import Hsm, hsm
+from tests.support.hardware.hsm import Hsm, hsm
+from tests.support.paths import TREE
 
 __all__ = ["hsm"]
 

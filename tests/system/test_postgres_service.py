@@ -12,11 +12,8 @@ import pytest
 
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from mesh.shell.identity.keys import load_identity
-from tests.ondisk.event import unpack_event, wait_until
-from tests.programs import run, run_ok
-from tests.system import test_stock as stock
-from tests.system.commands import SETTLEMENT, TAPMESH
-from tests.system.deployment import (
+from tests.support.processes.commands import SETTLEMENT, TAPMESH
+from tests.support.processes.deployment import (
     HOST,
     LISTEN,
     create_office,
@@ -26,7 +23,10 @@ from tests.system.deployment import (
     stop,
     use_database,
 )
-from tests.system.postgres import postgres, server_programs
+from tests.support.processes.event import unpack_event, wait_until
+from tests.support.processes.programs import run, run_ok
+from tests.support.settlement import online_shop as stock
+from tests.support.settlement.postgres import postgres, server_programs
 
 
 def failure(code, *arguments):

@@ -7,9 +7,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.programs import PATIENCE_S, eventually, run_ok
-from tests.system.commands import CATALOGUE, SETTLEMENT
-from tests.system.deployment import (
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT
+from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
@@ -19,6 +18,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.programs import PATIENCE_S, eventually, run_ok
 
 PRICES = """Product,Price,VAT,Bars,Supplier
 Crêpe,4.5,10,bar a / food + drinks,Marie

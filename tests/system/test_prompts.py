@@ -6,9 +6,8 @@ import csv
 
 import pytest
 
-from tests.programs import eventually, run_ok
-from tests.system.commands import CATALOGUE, SETTLEMENT
-from tests.system.deployment import (
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -18,7 +17,8 @@ from tests.system.deployment import (
     publish_list,
     start_settlement,
 )
-from tests.system.test_register import PRICES
+from tests.support.processes.programs import eventually, run_ok
+from tests.support.register.price_lists import PRICES
 
 pytestmark = pytest.mark.full
 

@@ -9,11 +9,11 @@ import pytest
 import trio
 
 from mesh.shell.devices.device import open_device
-from tests.joining import LOOPBACK
-from tests.programs import Program, run, unwrap
-from tests.system.commands import TAPMESH, VENUE
-from tests.system.deployment import create_office, enrol
-from tests.system.processes import stop
+from tests.support.devices.joining import LOOPBACK
+from tests.support.processes.commands import TAPMESH, VENUE
+from tests.support.processes.deployment import create_office, enrol
+from tests.support.processes.nodes import stop
+from tests.support.processes.programs import Program, run, unwrap
 
 
 def _office(*arguments: str | Path) -> str:

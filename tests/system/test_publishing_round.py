@@ -12,7 +12,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.office.publishing import PublishingRound
 from mesh.shell.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
-from tests.system.deployment import HOST
+from tests.support.processes.deployment import HOST
 
 
 async def run_device(directory, peers=(), *, task_status):

@@ -13,12 +13,20 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.status import status_on_disk
 from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from tests.ondisk.event import wait_until
-from tests.pieces import FILLER
-from tests.programs import run_ok
-from tests.released import unpack
-from tests.system.commands import SETTLEMENT
-from tests.system.deployment import Reader, create_office, enrol, peer_option, port_of, start_gateway, start_settlement
+from tests.support.processes.commands import SETTLEMENT
+from tests.support.processes.deployment import (
+    Reader,
+    create_office,
+    enrol,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+)
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run_ok
+from tests.support.releases import unpack
+from tests.support.replication.batches import FILLER
 
 pytestmark = pytest.mark.full
 

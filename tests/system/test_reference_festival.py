@@ -29,13 +29,12 @@ from mesh.bench.festival.stores import append_tail
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.program import ACCESS_POINT
 from mesh.views.wristbands.evidence import verify_proof
-from tests.ondisk.event import wait_until
-from tests.programs import run_ok
-from tests.system.bars import Bar, clone
-from tests.system.commands import GATEWAY, SETTLEMENT, TAPMESH
-from tests.system.lan import INTERFACE, lan
-from tests.system.test_operator_actions_by_phone import LEDGER, present
-from tests.system.test_phones import Phone, until_headline
+from tests.support.couriers.phones import LEDGER, Phone, present, until_headline
+from tests.support.network.lan import INTERFACE, lan
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import run_ok
+from tests.support.processes.readers import Bar, clone
 
 PRICE_MINOR = 250
 IS_VISIT_OVER = "(state === here?.state && !transfers.length)"

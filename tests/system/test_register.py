@@ -5,19 +5,13 @@ from __future__ import annotations
 import re
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Final
 
 import pytest
 
-from tests.programs import Program, run_ok
-from tests.system.commands import CARD_TERMINAL, CATALOGUE, STAFF, VENUE
-from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
-
-PRICES: Final = """Product;Price;VAT;Deposit;Staff
-Beer;6,50;20;Cup;3,25
-Fries;4,35;10;;
-Cup;2;;;
-"""
+from tests.support.processes.commands import CARD_TERMINAL, CATALOGUE, STAFF, VENUE
+from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
+from tests.support.processes.programs import Program, run_ok
+from tests.support.register.price_lists import PRICES
 
 
 @pytest.fixture

@@ -14,9 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.engines import ENGINES, open_tab
-from tests.programs import eventually, free_tcp_ports, run_ok
-from tests.system.cashier import (
+from tests.support.browser.cashier import (
     CUP,
     FAVOURITES,
     FLOAT,
@@ -29,8 +27,11 @@ from tests.system.cashier import (
     price,
     price_list,
 )
-from tests.system.commands import CATALOGUE, SETTLEMENT, STAFF, VENUE
-from tests.system.deployment import (
+from tests.support.browser.engines import ENGINES, open_tab
+from tests.support.browser.inspected_screen import Gallery, InspectedScreen, money
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STAFF, VENUE
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -42,8 +43,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.inspected_screen import Gallery, InspectedScreen, money
-from tests.system.network_printer import NetworkPrinter
+from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
 
 SIZES = ((800, 480), (1024, 768), (390, 844))
 

@@ -4,10 +4,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.engines import open_tab
-from tests.fingers import Fingers
-from tests.system.commands import CATALOGUE
-from tests.system.deployment import Reader, create_office, enrol, publish_list
+from tests.support.browser.engines import open_tab
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CATALOGUE
+from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 
 pytestmark = pytest.mark.full
 

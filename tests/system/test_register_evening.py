@@ -20,9 +20,11 @@ from typing import Any, Final
 
 import pytest
 
-from tests.programs import TREE, Line, Program, run_ok
-from tests.system.commands import CARD_TERMINAL, CATALOGUE, LOG, SETTLEMENT, STAFF, VENUE
-from tests.system.deployment import (
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.hardware.printer import FAULTS
+from tests.support.paths import TREE
+from tests.support.processes.commands import CARD_TERMINAL, CATALOGUE, LOG, SETTLEMENT, STAFF, VENUE
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -33,8 +35,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.network_printer import NetworkPrinter
-from tests.system.test_printer import FAULTS
+from tests.support.processes.programs import Line, Program, run_ok
 
 NAMES: Final = [
     f"{first} {second}"

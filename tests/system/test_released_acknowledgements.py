@@ -6,9 +6,9 @@ import pytest
 
 from mesh.core.kinds import Kind
 from mesh.shell.storage.read_only import inspect_directory
-from tests.ondisk.event import Event, wait_until
-from tests.released import EARLY_RELEASES, unpack
-from tests.system.deployment import LISTEN, create_office, enrol
+from tests.support.processes.deployment import LISTEN, create_office, enrol
+from tests.support.processes.event import Event, wait_until
+from tests.support.releases import EARLY_RELEASES, unpack
 
 WITHOUT_BATCHES = (*EARLY_RELEASES, "ecbf8007")
 

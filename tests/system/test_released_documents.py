@@ -7,10 +7,10 @@ import shutil
 import pytest
 
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from tests.programs import Program
-from tests.released import EARLY_RELEASES, unpack
-from tests.system import document_replica
-from tests.tiers import first_is_quick
+from tests.support.processes import document_replica
+from tests.support.processes.programs import Program
+from tests.support.releases import EARLY_RELEASES, unpack
+from tests.support.tiers import first_is_quick
 
 ZONES = ("north", "south", "east", "west")
 FIELDS = ConfigFields("Fête", "EUR", 2, ("gate", "north", "south"), 5000, b"2031", bytes(16))

@@ -4,10 +4,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.couriers import Office, Phone, Place, ReleasedPhone
-from tests.programs import Program
-from tests.released import unpack
-from tests.system.commands import READER
+from tests.support.couriers.site import Office, Phone, Place, ReleasedPhone
+from tests.support.processes.commands import READER
+from tests.support.processes.programs import Program
+from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 RELEASE = "68aeeda"

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from tests.programs import eventually, run, run_ok, unwrap
-from tests.system.commands import CATALOGUE, DOCTOR, READER, STATUS
-from tests.system.deployment import LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, publish_list
+from tests.support.processes.commands import CATALOGUE, DOCTOR, READER, STATUS
+from tests.support.processes.deployment import LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, publish_list
+from tests.support.processes.programs import eventually, run, run_ok, unwrap
 
 pytestmark = pytest.mark.full
 REPORT = "mesh.commands.report:report"

@@ -9,12 +9,11 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from tests.factory import LogWriter, Wristband
-from tests.office import write_office
-from tests.programs import Line, Program, run, run_ok, unwrap
-from tests.system.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, VENUE
-from tests.system.deployment import ledger_report, start_settlement
-from tests.system.processes import (
+from tests.support.devices.office import write_office
+from tests.support.factory import LogWriter, Wristband
+from tests.support.processes.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, VENUE
+from tests.support.processes.deployment import ledger_report, start_settlement
+from tests.support.processes.nodes import (
     LOOPBACK,
     NO_HEARTBEATS,
     Enrolled,
@@ -25,6 +24,7 @@ from tests.system.processes import (
     until_note,
     until_stored,
 )
+from tests.support.processes.programs import Line, Program, run, run_ok, unwrap
 
 DISCONNECT_S_MAX = 1.0
 """The longest that a link may stay open after its peer's revocation arrives."""

@@ -21,13 +21,14 @@ from mesh.entries.sale import decode_sale
 from mesh.entries.tap_body import decode_tap
 from mesh.shell.storage.read_only import inspect_directory
 from reader.display.translation import toml_template
-from tests.browser import Socket
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.programs import PATIENCE_S, TREE, Line, Program, free_udp_port, run, unwrap
-from tests.system.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
-from tests.system.deployment import create_office, enrol, publish_list
-from tests.system.wristbands import until_gone
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.hardware.wristbands import until_gone
+from tests.support.network.http_clients import Socket
+from tests.support.paths import TREE
+from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
+from tests.support.processes.deployment import create_office, enrol, publish_list
+from tests.support.processes.programs import PATIENCE_S, Line, Program, free_udp_port, run, unwrap
 
 NETWORK_OPTIONS = ("--no-mdns", "--listen", "127.0.0.1:0")
 SOUND_ALLOWED = "--autoplay-policy=no-user-gesture-required"

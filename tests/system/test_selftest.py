@@ -15,9 +15,8 @@ from typing import Any, Final
 
 import pytest
 
-from tests.programs import Line, Program, run_ok, unwrap
-from tests.system.commands import CARD_TERMINAL, CATALOGUE, SETTLEMENT, STOCK
-from tests.system.deployment import (
+from tests.support.processes.commands import CARD_TERMINAL, CATALOGUE, SETTLEMENT, STOCK
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -27,6 +26,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.programs import Line, Program, run_ok, unwrap
 
 SELFTEST: Final = "gateway.selftest.cli:selftest"
 PRICES: Final = "product;price\nBeer;6,50\nLemonade;3,20\n"

@@ -17,8 +17,9 @@ from mesh.cli import main
 from mesh.commands.help import EXAMPLES
 from mesh.core.kinds import Role
 from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
-from tests.programs import PATIENCE_S, TREE, unwrap
-from tests.system.processes import LOOPBACK, Enrolled, own_venue
+from tests.support.paths import TREE
+from tests.support.processes.nodes import LOOPBACK, Enrolled, own_venue
+from tests.support.processes.programs import PATIENCE_S, unwrap
 
 NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over", "retries_rejected"}
 """Options that select the device or apply to a single start."""

@@ -7,7 +7,6 @@ import shutil
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
@@ -16,7 +15,7 @@ import trio
 
 from gateway.settlement import report_process
 from gateway.settlement.app import ServiceEvents, run_settlement
-from gateway.settlement_api import BatchStatus, OfferedBatch
+from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import (
     NotSettlementService,
     SettlementClient,
@@ -32,75 +31,14 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.programs import Line, Program, run, run_ok, unwrap
-from tests.system.commands import GATEWAY, NODE, SETTLEMENT
-from tests.system.deployment import ledger_report, start_settlement, use_database
-from tests.system.processes import NO_HEARTBEATS, Enrolled, aborts, own_venue
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.processes.commands import GATEWAY, NODE, SETTLEMENT
+from tests.support.processes.deployment import use_database
+from tests.support.processes.nodes import NO_HEARTBEATS, Enrolled, aborts
+from tests.support.processes.programs import Program, run, run_ok, unwrap
+from tests.support.settlement.service import World, batches_of, connected, night, send_all, world
 
-
-@dataclass
-class World:
-    """A venue, a directory for its devices, and a night's logs."""
-
-    venue: Venue
-    directory: Path
-
-    def device(self, name: str, *roles: Role, venue: Venue | None = None) -> Path:
-        return (venue or self.venue).device(name, *roles).write_directory(self.directory / name)
-
-    def service(self) -> Program:
-        return start_settlement(self.directory / "settlement")
-
-    def ledger(self) -> Line:
-        return ledger_report(self.directory / "settlement")
-
-    def client(self, name: str, address: str) -> SettlementClient:
-        return SettlementClient(load_identity(self.directory / name), parse_upstream(address))
-
-
-@pytest.fixture
-def world(tmp_path: Path) -> World:
-    world = World(own_venue(), tmp_path)
-    world.device("settlement", Role.SETTLEMENT)
-    world.device("gateway", Role.GATEWAY)
-    return world
-
-
-def night(venue: Venue, sales: int = 60) -> list[LogWriter]:
-    """A till and three bars; `sales` sales of 1.00 each on ten wristbands, one of which is cloned once."""
-    till = LogWriter(venue.device("till", Role.TILL))
-    bars = [LogWriter(venue.device(f"bar {letter}", Role.READER)) for letter in "ABC"]
-    bands = [Wristband(venue, number) for number in range(10)]
-    for band in bands:
-        band.issue(till, 20_000)
-    clone = bands[0].clone()
-    for number in range(sales):
-        bands[number % 10].sell(bars[number % 3], 100)
-    clone.sell(bars[1], 650)
-    return [till, *bars]
-
-
-def runs_of(logs: list[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:
-    return [OfferedBatch(*piece) for log in logs for piece in log.runs(entries_max=entries_max)]
-
-
-@asynccontextmanager
-async def connected(world: World, name: str, address: str) -> AsyncIterator[SettlementClient]:
-    client = world.client(name, address)
-    try:
-        yield client
-    finally:
-        await client.close()
-
-
-async def send_all(client: SettlementClient, runs: list[OfferedBatch], batch: int) -> int:
-    stored = 0
-    for start in range(0, len(runs), batch):
-        answer = await client.post_runs(runs[start : start + batch])
-        assert all(outcome.code is BatchStatus.ACCEPTED for outcome in answer.outcomes)
-        stored += sum(outcome.stored for outcome in answer.outcomes)
-    return stored
+__all__ = ["world"]  # Fixtures.
 
 
 async def send_for_ever(client: SettlementClient, runs: list[OfferedBatch]) -> None:
@@ -112,7 +50,7 @@ async def send_for_ever(client: SettlementClient, runs: list[OfferedBatch]) -> N
 @pytest.mark.proves("S1.14")
 async def test_duplicate_uploads_are_posted_once_and_acknowledged(world: World) -> None:
     logs = night(world.venue)
-    runs = runs_of(logs)
+    runs = batches_of(logs)
     with world.service() as service:
         address = service.until("ready")["address"]
         async with connected(world, "gateway", address) as client:
@@ -178,7 +116,7 @@ async def test_no_upload_waits_for_a_report(world, home, monkeypatch):
     async def upload(address):
         await requested.wait()
         async with connected(world, "gateway", address) as client:
-            await send_all(client, runs_of(night(world.venue)), 2)
+            await send_all(client, batches_of(night(world.venue)), 2)
         uploaded.set()
 
     monkeypatch.setattr(report_process, "run_module", run_after_the_upload)
@@ -199,7 +137,7 @@ async def test_no_upload_waits_for_a_report(world, home, monkeypatch):
 @pytest.mark.proves("M6")
 async def test_concurrent_duplicate_uploads_are_posted_once(world: World) -> None:
     world.device("second gateway", Role.GATEWAY)
-    runs = runs_of(night(world.venue, 300), entries_max=7)
+    runs = batches_of(night(world.venue, 300), entries_max=7)
     stored: list[int] = []
     with world.service() as service:
         address = service.until("ready")["address"]
@@ -223,7 +161,7 @@ async def test_concurrent_duplicate_uploads_are_posted_once(world: World) -> Non
 async def test_resend_after_a_kill_during_upload_posts_once(
     world: World,
 ) -> None:
-    runs = runs_of(night(world.venue, 600), entries_max=5)
+    runs = batches_of(night(world.venue, 600), entries_max=5)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
             await send_all(client, runs[:20], 4)
@@ -244,7 +182,7 @@ async def test_acknowledgements_report_signature_verification(world: World) -> N
     logs = night(world.venue)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
-            await client.post_runs(runs_of(logs))
+            await client.post_runs(batches_of(logs))
             page = await client.receipts(0)
             while not all(decode_acknowledgement(data).fully_verified for data in page.receipts):
                 page = await client.receipts(0)
@@ -285,7 +223,7 @@ async def test_courier_may_look_but_not_post(world: World) -> None:
     with world.service() as service:
         async with connected(world, "courier", service.until("ready")["address"]) as client:
             with pytest.raises(UpstreamRefused, match="neither gateway nor reader"):
-                await client.post_runs(runs_of(night(world.venue)))
+                await client.post_runs(batches_of(night(world.venue)))
             assert (await client.heads()).logs == ()
 
 
@@ -293,7 +231,7 @@ async def test_reader_with_an_upstream_may_post(world: World) -> None:
     world.device("bar with a cable", Role.READER)
     with world.service() as service:
         async with connected(world, "bar with a cable", service.until("ready")["address"]) as client:
-            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+            assert await send_all(client, batches_of(night(world.venue)), 8) == 75
 
 
 async def test_gateway_sends_nothing_to_a_server_without_the_settlement_role(world: World) -> None:
@@ -358,7 +296,7 @@ async def test_bad_request_gets_an_error_message_and_the_service_continues(
         assert head.split()[1] == status
         assert len(json.loads(body)["error"]) > 10
         async with connected(world, "gateway", address) as client:
-            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+            assert await send_all(client, batches_of(night(world.venue)), 8) == 75
 
 
 async def test_body_that_turns_out_too_long_is_refused(world: World) -> None:
@@ -394,7 +332,7 @@ async def test_slow_client_does_not_hold_up_the_others(world: World) -> None:
         address = service.until("ready")["address"]
         async with raw_connection(world, address) as slow, connected(world, "gateway", address) as client:
             await slow.send_all(b"POST /v1/runs HTTP/1.1\r\nhost: x\r\ncontent-length: 5000000\r\n\r\nabc")
-            assert await send_all(client, runs_of(night(world.venue)), 8) == 75
+            assert await send_all(client, batches_of(night(world.venue)), 8) == 75
 
 
 async def test_client_without_a_certificate_is_not_answered(world: World) -> None:
@@ -541,7 +479,7 @@ def test_unknown_entry_kinds_are_stored_but_not_posted(world: World) -> None:
 
     async def send(address: str) -> None:
         async with connected(world, "gateway", address) as client:
-            await client.post_runs(runs_of([log]))
+            await client.post_runs(batches_of([log]))
 
     with world.service() as service:
         trio.run(send, service.until("ready")["address"])

@@ -8,14 +8,14 @@ import psycopg
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from tests.factory import LogWriter, Wristband
-from tests.programs import Program
-from tests.system.commands import TAPMESH
-from tests.system.deployment import LISTEN, ledger_report, port_of, start_gateway, start_settlement
-from tests.system.metrics import METRICS, Scrape, fetch, until_metric
-from tests.system.postgres import postgres
-from tests.system.processes import NO_HEARTBEATS, Enrolled, own_venue, stop
-from tests.system.shop import Bar
+from tests.support.backends.example_receiver import Bar
+from tests.support.factory import LogWriter, Wristband
+from tests.support.network.metrics import METRICS, Scrape, fetch, until_metric
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import LISTEN, ledger_report, port_of, start_gateway, start_settlement
+from tests.support.processes.nodes import NO_HEARTBEATS, Enrolled, own_venue, stop
+from tests.support.processes.programs import Program
+from tests.support.settlement.postgres import postgres
 
 
 @pytest.fixture

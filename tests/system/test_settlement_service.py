@@ -6,10 +6,10 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from tests.programs import run
-from tests.system.commands import TAPMESH
-from tests.system.processes import stop
-from tests.system.test_settlement import connected, night, runs_of, world
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.nodes import stop
+from tests.support.processes.programs import run
+from tests.support.settlement.service import batches_of, connected, night, world
 
 __all__ = ["world"]
 
@@ -26,7 +26,7 @@ async def test_status_shows_the_ledger_of_a_running_and_a_stopped_service(world,
     assert "ledger: none here" in status(world, 5)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
-            await client.post_runs(runs_of(night(world.venue)))
+            await client.post_runs(batches_of(night(world.venue)))
             assert "running, 1 device connected" in status(world, 0)
             running = status(world, 0, "--json")
         if not killed:
@@ -49,7 +49,7 @@ async def test_three_hundred_devices_stay_connected_and_a_gateway_still_settles(
                     nursery.start_soon(client.receipts, 0)
         assert status(world, 0, "--json")["settlement"]["devices_connected"] == 300
         async with connected(world, "gateway", address) as gateway:
-            await gateway.post_runs(runs_of(night(world.venue)))
+            await gateway.post_runs(batches_of(night(world.venue)))
         for client in clients:
             assert len((await client.receipts(0)).receipts) == 4
             await client.close()

@@ -22,14 +22,14 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.programs import PATIENCE_S, TREE, Program, run, run_ok, unwrap
-from tests.system.commands import READER
-from tests.system.deployment import create_office, enrol
-from tests.system.processes import LOOPBACK, stop, until_in_sync
-from tests.system.test_operating import Terminal
+from tests.support.paths import TREE
+from tests.support.processes.commands import READER, STALL
+from tests.support.processes.deployment import create_office, enrol
+from tests.support.processes.manual import Terminal
+from tests.support.processes.nodes import LOOPBACK, stop, until_in_sync
+from tests.support.processes.programs import PATIENCE_S, Program, run, run_ok, unwrap
 
 PAGE: Final = TREE / "docs" / "STALL.md"
-STALL: Final = "reader.cli_stall:stall"
 REPORT: Final = "mesh.commands.report:report"
 _FENCE: Final = re.compile(r"^```(?P<words>\S[^\n]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 _ANSWERS: Final = {"float": "in the drawer", "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
@@ -213,7 +213,7 @@ def test_invalid_arguments_are_reported_and_change_nothing(
 def test_full_disk_leaves_no_partial_stall(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     # A file size limit simulates a full disk.
     full = (require_program("prlimit"), "--fsize=20000", "--")
-    done = run("tests.system.inside:enter", *full, STALL, "open", tmp_path / "stall", "--name", "Marie")
+    done = run("tests.support.processes.wrapper:enter", *full, STALL, "open", tmp_path / "stall", "--name", "Marie")
     assert done.returncode == 4
     assert "writing to the disk failed" in unwrap(done.stderr)
     assert list(tmp_path.iterdir()) == []

@@ -14,9 +14,9 @@ import pytest
 
 from mesh.shell.service.status_socket import NotRunning, connect_status
 from mesh.shell.system.standard_input import take_fifo_backlog
-from tests.programs import PATIENCE_S, Program, free_udp_port, run
-from tests.system.commands import TAPMESH, WRISTBAND
-from tests.system.deployment import create_office, enrol
+from tests.support.processes.commands import TAPMESH, WRISTBAND
+from tests.support.processes.deployment import create_office, enrol
+from tests.support.processes.programs import PATIENCE_S, Program, free_udp_port, run
 
 
 @pytest.fixture

@@ -12,10 +12,10 @@ import pytest
 
 from mesh.commands.status import EXIT_NOT_RUNNING
 from mesh.core.kinds import Kind, Operation, Role
-from tests.factory import LogWriter, Venue, Wristband
-from tests.programs import Program, run, unwrap
-from tests.system.commands import STATUS
-from tests.system.processes import Enrolled, own_venue
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.processes.commands import STATUS
+from tests.support.processes.nodes import Enrolled, own_venue
+from tests.support.processes.programs import Program, run, unwrap
 
 
 def sales(venue: Venue, bar: Enrolled, *amounts: int) -> list[tuple[Kind, bytes]]:

@@ -11,11 +11,11 @@ import pytest
 from mesh.views.wristbands.number import wristband_number
 from reader.display.panel_parts import Choice
 from reader.display.panels import transient_panel
-from tests.chromium import Chromium
-from tests.counter import EUR, World
-from tests.fingers import Fingers
-from tests.still_page import still_page
-from tests.unit.reader.display.test_assistance import copied, refused
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.scripted_page import still_page
+from tests.support.browser.touch_screen import Fingers
+from tests.support.register.assistance import copied, refused
+from tests.support.register.checkout import EUR, World
 
 
 @pytest.mark.proves("C3")

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.programs import eventually, run_ok
-from tests.system.commands import CATALOGUE, SETTLEMENT
-from tests.system.deployment import (
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.inspected_screen import Gallery, InspectedScreen
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT
+from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
@@ -23,8 +24,7 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.system.inspected_screen import Gallery, InspectedScreen
-from tests.system.network_printer import NetworkPrinter
+from tests.support.processes.programs import eventually, run_ok
 
 pytestmark = pytest.mark.full
 PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"

@@ -11,11 +11,9 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
 
 from mesh.shell.system.files import write_new_file
-from tests.ondisk.event import wait_until
-from tests.ondisk.test_released_supplements import is_acknowledged
-from tests.programs import PATIENCE_S, free_tcp_ports, run_ok
-from tests.system.commands import CATALOGUE, SETTLEMENT, STAFF, TAPMESH
-from tests.system.deployment import (
+from tests.support.fiscal.processes import is_acknowledged
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STAFF, TAPMESH
+from tests.support.processes.deployment import (
     HOST,
     Reader,
     create_office,
@@ -27,6 +25,8 @@ from tests.system.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import PATIENCE_S, free_tcp_ports, run_ok
 
 REPLIES = ("amber", "paid", "refused", "drawer", "signed_in", "report", "closed")
 

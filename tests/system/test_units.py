@@ -11,7 +11,8 @@ import click
 import pytest
 
 from mesh.cli import main
-from tests.programs import PATIENCE_S, TREE
+from tests.support.paths import TREE
+from tests.support.processes.programs import PATIENCE_S
 
 UNITS = TREE / "packaging" / "systemd"
 SERVICES = sorted(path.name for path in UNITS.glob("*.service"))

@@ -4,11 +4,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.programs import free_tcp_ports
-from tests.system.commands import CATALOGUE
-from tests.system.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CATALOGUE
+from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
+from tests.support.processes.programs import free_tcp_ports
 
 pytestmark = pytest.mark.full
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.counter import Counter, World
+from tests.support.register.checkout import Counter, World
 
 
 @pytest.fixture

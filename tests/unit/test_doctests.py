@@ -5,7 +5,7 @@ from importlib import import_module
 
 import pytest
 
-from tests.programs import TREE
+from tests.support.paths import TREE
 
 PATHS = sorted(path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py"))
 MODULES = [".".join(path.relative_to(TREE).with_suffix("").parts) for path in PATHS if b">>> " in path.read_bytes()]

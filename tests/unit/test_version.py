@@ -8,7 +8,7 @@ from datetime import datetime
 import pytest
 from packaging.version import Version
 
-from tests.programs import TREE
+from tests.support.paths import TREE
 from tools.version import ARCHIVED_COMMIT, source_version
 
 

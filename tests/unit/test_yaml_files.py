@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from tests.programs import TREE
+from tests.support.paths import TREE
 
 FILES = sorted(path for folder in ("deploy", "docs", "packaging") for path in (TREE / folder).rglob("*.y*ml"))
 

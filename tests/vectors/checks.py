@@ -11,7 +11,7 @@ from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.core.signing import Domain
 from mesh.limits import AMOUNT_MINOR_MAX
-from tests.factory import EnrolledDevice
+from tests.support.factory import EnrolledDevice
 
 CARD: Final = bytes(range(8))
 RECORD: Final = bytes(range(32))

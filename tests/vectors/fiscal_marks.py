@@ -7,31 +7,13 @@ from typing import Final
 
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.fiscal_mark import Begun, FiscalMark, FiscalState, OutageUnderWay, sign_mark
+from mesh.core.fiscal_mark import Begun, FiscalState, OutageUnderWay, sign_mark
 from mesh.core.signing import Domain
 from mesh.limits import FISCAL_TEXT_CHARS_MAX
-from tests.factory import EnrolledDevice
+from tests.support.factory import EnrolledDevice
+from tests.support.fiscal.acknowledgements import RECORD, SIGNATURE, mark_about
 
-SYSTEM: Final = "0190c2a1-7d5e-7c3b-9f10-3a5b8c7d9e01"
-RECORD: Final = "0190c2b3-1a2b-7c3d-8e4f-5a6b7c8d9e0f"
-SIGNATURE: Final = "c2lnbmF0dXJl" * 5
 OUTAGE: Final = OutageUnderWay(RECORD, SIGNATURE, "c2VlZA==", 7, 1_783_191_000_000)
-
-
-def mark_about(register: EnrolledDevice) -> FiscalMark:
-    """Return an acknowledgement of the register's first 412 sales."""
-    return FiscalMark(
-        register.certificate.serial,
-        412,
-        SYSTEM,
-        bytes(range(16)),
-        901,
-        RECORD,
-        SIGNATURE,
-        FiscalState.LIVE,
-        1_783_191_005_000,
-        1_783_191_004_000,
-    )
 
 
 def fiscal_mark_vectors(settlement: EnrolledDevice, register: EnrolledDevice) -> dict[str, object]:

@@ -37,7 +37,7 @@ from mesh.replication.messages import (
     encode_message,
 )
 from mesh.views.wristbands.evidence import make_proof
-from tests.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
 from tests.vectors.acknowledgement_batches import batch_vectors
 from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors

@@ -13,7 +13,7 @@ from mesh.core.codec import Value, decode, encode
 from mesh.core.entry import entry_id
 from mesh.courier.parcels import NONCE_BYTES, TIP_BYTES, ChunkName, encrypt_chunk
 from mesh.limits import PARCEL_BYTES_MAX
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 KEY: Final = hashlib.sha256(b"bundle key").digest()
 NONCE: Final = hashlib.sha256(b"nonce").digest()[:NONCE_BYTES]

@@ -8,7 +8,7 @@ from typing import Final
 from mesh.core.codec import Value, encode
 from mesh.core.revocation import STATEMENT_DOMAIN, encode_serial, parse_revocation
 from mesh.limits import REVOCATION_NUMBER_MAX
-from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.factory import EnrolledDevice, LogWriter, Venue
 
 PLACE: Final[list[Value]] = [bytes(16), 1, bytes(32)]
 LATER_PLACE: Final[list[Value]] = [b"\x01" * 16, 1, bytes(32)]

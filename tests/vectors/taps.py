@@ -9,7 +9,7 @@ from mesh.core.codec import Value, encode
 from mesh.core.kinds import Operation
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import RECORD_BYTES
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 Vector = dict[str, object]
 

@@ -11,7 +11,7 @@ from mesh.entries.sale import decode_sale
 from tests.property.evening.outcome import hour_of
 from tests.property.evening.tally import Tally, add_up, cents, flatten, line_totals, local_hour
 from tests.property.evening.venue import CASHIERS, OPENING_MS
-from tests.sale_events import backend_events
+from tests.support.backends.sale_events import backend_events
 
 BACKEND_ACCOUNTS = {
     "goods": "goods",

@@ -14,7 +14,7 @@ from mesh.core.chain import encode_batch
 from mesh.core.kinds import Role
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.property.evening.tally import cents, line_totals, local_hour
-from tests.property.test_reckoning import AUDITOR
+from tests.support.settlement.auditor import AUDITOR
 
 BATCH_ENTRIES = 50
 

@@ -1,33 +1,16 @@
 """The field constraints of SIGN FR requests, and the messages that report their violations."""
 
 import json
-from copy import deepcopy
 from importlib.resources import files
 
 import pytest
 
 from gateway.fiscal_schema import first_violation
-from tests.unit.gateway.fiscal.test_replay_hash import SENT
+from tests.support.fiscal.sample_records import CREATORS, RECEIPT, REPLAYED_RECEIPT, SENT, with_field
 
 SCHEMA_TEXT = files("gateway.fiscal_schema").joinpath("requests.json").read_text(encoding="utf-8")
-REPLAYED_RECEIPT = json.loads(SENT[1])
-RECEIPT = REPLAYED_RECEIPT["operation"]["content"]["operation"]
-CREATORS = [{"type": "PERSON", "label": "B07"}]
 LINK = REPLAYED_RECEIPT["system"]
 PAID = {"details": {"amount": "1"}}
-
-
-def with_field(document, path, value):
-    """Return a copy with the field at a path like `payments.0.type` set, or removed if `value` is None."""
-    parent = document = deepcopy(document)
-    *steps, last = (int(step) if step.isdigit() else step for step in path.split("."))
-    for step in steps:
-        parent = parent[step]
-    if value is None:
-        del parent[last]
-    else:
-        parent[last] = value
-    return document
 
 
 def test_worked_example_is_valid_and_is_not_modified():

@@ -17,8 +17,8 @@ from mesh.core.acknowledgement import sign_acknowledgement, verify_acknowledgeme
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.limits import ACK_DELAY_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETRY_S_MAX
-from tests.factory import LogWriter, Venue
-from tests.unit.mesh.core.test_acknowledgement import receipt_about
+from tests.support.factory import LogWriter, Venue
+from tests.support.settlement.acknowledgements import receipt_about
 
 BATCH_ENTRIES = 10
 

@@ -15,8 +15,8 @@ from gateway.upstreams.http_errors import RequestFailed
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.web.http import Request
-from tests.system.shop import reserved_port
-from tests.unit.gateway.backends.test_webhook import write_certificate
+from tests.support.backends.example_receiver import reserved_port
+from tests.support.backends.webhook import write_certificate
 
 GET = Request("GET", "/", {}, b"")
 UPLOAD = Request("POST", "/", {}, bytes(8_000_000))

@@ -3,12 +3,10 @@
 import pytest
 
 from gateway.upstreams.proxy import BadProxy, is_local, select_proxy
-from tests.unit.mesh.test_redaction import PASSWORDS, assert_hidden
+from tests.support.network.proxy import environment
+from tests.support.redaction import PASSWORDS, assert_hidden
 
-
-@pytest.fixture
-def environment(monkeypatch):
-    return lambda **variables: [monkeypatch.setenv(name, value) for name, value in variables.items()]
+__all__ = ["environment"]  # Fixtures.
 
 
 @pytest.mark.parametrize(

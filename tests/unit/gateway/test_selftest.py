@@ -24,8 +24,8 @@ from mesh.entries.sale import SaleBody, Tender
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import read_stock
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from tests.factory import Venue
-from tests.stocked import Office, Register, cash_sale, offered
+from tests.support.factory import Venue
+from tests.support.register.stock import Office, Register, cash_sale, offered
 
 EUR = currency_of("EUR")
 SHELF = ProductStock("Bar A", "Beer", 3, ())

@@ -9,7 +9,7 @@ from importlib import import_module
 import pytest
 
 from mesh._released_names import MOVED_MODULES, RENAMED
-from tests.released import unpack
+from tests.support.releases import unpack
 
 OFFERED = """
     mesh/errors mesh/limits mesh/core/* mesh/views/* mesh/shell/device mesh/shell/keys mesh/shell/venue

@@ -12,9 +12,9 @@ from gateway.upstreams.settlement import BadUpstream
 from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
-from tests.system.test_backend_postgres import tell
+from tests.support.backends.postgres import tell
+from tests.support.redaction import PASSWORDS, assert_hidden
 
-PASSWORDS = [f"{start}{mark}Zq9" for start in ("Made7", "4711") for mark in ["", "%ff", "%40", *"#%@/?:[] &='\"\\é"]]
 FORMS = [
     "postgresql://taps:{}@127.0.0.1:1/shop",
     "postgresql://taps:{}@127.0.0.1:port/shop",
@@ -31,10 +31,6 @@ FORMS = [
     "json+https://taps:{}@shop.example:8443/taps#secret_file=secret",
     "https://shop.example/taps?token={}",
 ]
-
-
-def assert_hidden(text):
-    assert not any(part in text.lower() for part in ("made7", "4711", "zq9")), text
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -10,8 +10,8 @@ from mesh.core.kinds import Operation, Role
 from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
 from reader import card
-from tests.counter import EUR
-from tests.factory import EnrolledDevice, Venue
+from tests.support.factory import EnrolledDevice, Venue
+from tests.support.register.checkout import EUR
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER, Role.TILL)

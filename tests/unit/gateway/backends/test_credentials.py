@@ -16,7 +16,7 @@ from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.settlement import BadUpstream
 from mesh.web.http import Response
 from mesh.web.server import serve_client
-from tests.unit.gateway.backends.test_webhook import venue_config
+from tests.support.backends.webhook import venue_config
 
 SECRET = format_secret(bytes(range(32)))
 

@@ -20,8 +20,8 @@ from gateway.backends.webhook import WebhookBackend
 from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.http_client import HttpClient
 from mesh.web.http import Response
-from tests.unit.gateway.backends.test_webhook import venue_config
-from tests.unit.gateway.backends.test_worker import UNANSWERED, Shop, open_rig
+from tests.support.backends.webhook import venue_config
+from tests.support.backends.worker import UNANSWERED, Shop, open_rig
 
 
 class Receiver(Shop):

@@ -17,9 +17,9 @@ from gateway.backends.notices import BackendUnavailable, SaleRefused, SalesDeliv
 from gateway.backends.secret import read_secrets
 from gateway.upstreams.addresses import display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream
-from tests.factory import Wristband
-from tests.sale_events import Evening, post, runs, sell
-from tests.unit.gateway.backends.test_worker import Shop
+from tests.support.backends.sale_events import Evening, post, runs, sell
+from tests.support.backends.worker import Shop
+from tests.support.factory import Wristband
 
 
 class Receiver(Shop):

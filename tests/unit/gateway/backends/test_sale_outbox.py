@@ -15,8 +15,20 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
 from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_LINES_MAX
-from tests.factory import LogWriter, Wristband
-from tests.sale_events import BEER, SALES, TAPS, VOUCHER, Evening, backend_events, drain, post, runs, sell, sign_in
+from tests.support.backends.sale_events import (
+    BEER,
+    SALES,
+    TAPS,
+    VOUCHER,
+    Evening,
+    backend_events,
+    drain,
+    post,
+    runs,
+    sell,
+    sign_in,
+)
+from tests.support.factory import LogWriter, Wristband
 
 REFUNDED_BEER = replace(BEER, quantity=-1, gross_minor=-600, net_minor=-500)
 

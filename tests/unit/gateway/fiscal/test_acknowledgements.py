@@ -21,13 +21,12 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
 from mesh.limits import FISCAL_MARK_DELAY_S_MAX
 from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, make_change, make_initial_change
 from mesh.web.http import Request
-from tests.factory import EnrolledDevice, LogWriter, Venue
-from tests.stocked import offered
-from tests.vectors.fiscal_marks import mark_about
-
-FIELDS = ConfigFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+from tests.support.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.fiscal.acknowledgements import mark_about
+from tests.support.fiscal.company import FIELDS
+from tests.support.register.stock import offered
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from gateway.fiscal.settings import ReplayRecord, Settings
 from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode, decode_chain, encode_chain
 from mesh.core.codec import encode
 from mesh.errors import StorageError
-from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, SOLD_MS, records, sold
+from tests.support.fiscal.sales import BEERS, DECLARED, SOLD_MS, records, sold
 
 SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"
 LAST: Final = phases.Online("anchor", "first-seed")

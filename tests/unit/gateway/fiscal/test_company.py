@@ -5,22 +5,8 @@ import re
 import pytest
 
 from gateway.fiscal.company import EXAMPLE, BadCompany, read_company
+from tests.support.fiscal.company import CERTIFIED, RELEASED
 
-RELEASED = """
-[company]
-legal_name = "Riverside Festival SAS"
-trade_name = "Riverside"
-siren = "123456782"
-fiscal_year_ends = "12-31"
-proof = "LNE"
-[[location]]
-name = "Main site"
-siret = "12345678200010"
-registers = ["Bar A"]
-[settings]
-replay_hash = "whole_content"
-"""
-CERTIFIED = EXAMPLE.replace('"SELF_ATTESTATION"', '"LNE"').replace("# prop", "prop").replace("# cert", "cert")
 STARTS = 'fiscal_year_starts = "01-01"'
 
 

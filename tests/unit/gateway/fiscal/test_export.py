@@ -16,11 +16,11 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import Order, SaleBody
-from tests.factory import NOON_MS, LogWriter, Venue
-from tests.programs import run_ok
-from tests.register_log import cash, line
-from tests.released import unpack
-from tests.system.commands import TAPMESH
+from tests.support.factory import NOON_MS, LogWriter, Venue
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.programs import run_ok
+from tests.support.register.money_log import cash, line
+from tests.support.releases import unpack
 
 DAY_MS = 86_400_000
 ACCEPTED = {"content": {"id": "r", "state": "COMPLETED", "journal": {"signature": "s"}}}

@@ -15,7 +15,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import PrintBody
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.till import TillAction, TillBody
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)

@@ -9,7 +9,7 @@ from gateway.fiscal.formats import Base64Alphabet
 from gateway.fiscal.replay_hash import HashVariant
 from gateway.fiscal.settings import ReplayRecord, ResolvedId
 from gateway.fiscal_schema import first_violation
-from tests.fiscal_account import Account
+from tests.support.fiscal.account import Account
 
 
 def probe(tmp_path, monkeypatch, **settings):

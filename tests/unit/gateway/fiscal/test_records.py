@@ -6,87 +6,36 @@ import re
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Final
-from zoneinfo import ZoneInfo
 
 import pytest
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
 from gateway.fiscal.formats import canonical_json, document_number, format_euros, format_timestamp
 from gateway.fiscal.payments import PAYMENTS_MAX, build_payments
-from gateway.fiscal.receipt import VatCodes, vat_codes
+from gateway.fiscal.receipt import VatCodes
 from gateway.fiscal.records import (
     TEXT_CHARS_MAX,
-    Declared,
     FiscalRecord,
     NoPriceList,
     RecordOperation,
     records_of,
 )
-from gateway.fiscal.settings import Settings, WristbandPayment
+from gateway.fiscal.settings import WristbandPayment
 from gateway.fiscal_schema import first_violation
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender, open_amount_line
+from mesh.entries.sale import LineKind, Order, SaleBody, Tender, open_amount_line
 from mesh.limits import AMOUNT_MINOR_MAX, PRODUCT_NAME_CHARS_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX
-from mesh.views.register.vat import net_amounts
+from tests.support.fiscal.sales import BEERS, DECLARED, PARIS, PRICES, SOLD_MS, records, sold
 
-PARIS: Final = ZoneInfo("Europe/Paris")
-SOLD_MS: Final = 1_783_192_221_000
-"""2026-07-04 21:10:21 in Paris."""
-PRICES: Final = decode_catalogue(
-    Catalogue(
-        (
-            Product(1, "Bière 50 cl", "", 650, 2000, deposit=3),
-            Product(2, "Fish & chips", "", 435, 1000),
-            Product(3, "Gobelet", "", 100, None),
-            Product(4, "Bar", "", 0, 2000),
-            Product(5, " ", "", 100, 550),
-        )
-    ).encode()
-)
-CODES: Final = vat_codes(
-    [
-        {"code": "STANDARD", "percentage": "20.00", "description": "", "historic": False},
-        {"code": "REDUCED_1", "percentage": "10", "description": "", "historic": False},
-        {"code": "REDUCED_2", "percentage": "5.5", "description": "", "historic": False},
-        {"code": "REDUCED_3", "percentage": "19.6", "description": "", "historic": True},
-    ],
-    "NOT_SUBJECT",
-)
-DECLARED: Final = Declared("B07 Main stage bar", PARIS, CODES, Settings())
 AT: Final = "2026-07-04T21:10:21+02:00"
-
-
-def sold(
-    *lines: tuple[LineKind, int, int, int, int | None],
-    by: dict[PaymentMethod, int] | None = None,
-    discount: int = 0,
-    about: bytes = b"",
-) -> SaleBody:
-    """Lines are kind, product, quantity, unit price, rate; the discount is on the first."""
-    discounts = [discount] + [0] * (len(lines) - 1)
-    gross = [quantity * unit - off for (_, _, quantity, unit, _), off in zip(lines, discounts, strict=True)]
-    net = net_amounts([(one, line[4]) for one, line in zip(gross, lines, strict=True)])
-    found = tuple(
-        OrderLine(*item, off, DiscountReason.STAFF if discount else 0, rate, *amounts)
-        for (*item, rate), off, *amounts in zip(lines, discounts, gross, net, strict=True)
-    )
-    tenders = tuple(Tender(kind, minor, b"") for kind, minor in (by or {PaymentMethod.CASH: sum(gross)}).items())
-    return SaleBody(412, bytes(16), Order(PRICES.digest, 1, 0, SOLD_MS - 16_000, found), tenders, about)
-
-
-def records(sale: SaleBody, original: SaleBody | None = None) -> tuple[FiscalRecord, FiscalRecord]:
-    entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
-    return records_of(entry, sale, DECLARED, PRICES, original)
 
 
 def golden(record: FiscalRecord, about_id: str = "") -> str:
     return canonical_json(record.operation(AT, about_id)).decode()
 
 
-BEERS: Final = ((LineKind.GOODS, 1, 2, 650, 2000), (LineKind.CUP_OUT, 3, 2, 100, None))
 BEER: Final = (
     '{"data":{"text":"Bière 50 cl","type":"ITEM","unit":{"price":{"exclusive":"5.42","inclusive":"6.50"},'
     '"quantity":"2"},"value":{"base":"10.83"},"vat":{"amount":"2.17","code":"STANDARD","exclusive":"10.83",'

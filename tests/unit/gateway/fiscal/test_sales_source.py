@@ -18,8 +18,8 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Tender, open_amount_line
-from tests.factory import LogWriter, Venue
-from tests.unit.gateway.fiscal.test_records import BEERS, PRICES, sold
+from tests.support.factory import LogWriter, Venue
+from tests.support.fiscal.sales import BEERS, PRICES, sold
 
 BAR: Final = "Bar A"
 

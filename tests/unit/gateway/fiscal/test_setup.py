@@ -13,9 +13,9 @@ from gateway.fiscal.setup import PREEXISTING_SYSTEMS
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.version import VERSION
-from tests.factory import Venue
-from tests.fiscal_account import Account, PowerCut
-from tests.unit.gateway.fiscal.test_company import CERTIFIED, RELEASED
+from tests.support.factory import Venue
+from tests.support.fiscal.account import Account, PowerCut
+from tests.support.fiscal.company import CERTIFIED, RELEASED
 
 TWO_BARS = EXAMPLE.replace('["Bar A"]', '["Bar A", "Bar B"]')
 SITE = EXAMPLE[EXAMPLE.index("[[location]]") : EXAMPLE.index("# Values")]

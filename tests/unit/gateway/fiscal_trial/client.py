@@ -10,7 +10,7 @@ from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_ve
 from gateway.fiscal_trial.request_validation import VERSION
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.wire import TrialRequest, TrialResponse
-from tests.unit.gateway.test_fiscal_schema import RECEIPT
+from tests.support.fiscal.sample_records import RECEIPT
 
 NOW: Final = datetime(2026, 7, 4, 19, 12, tzinfo=UTC)
 """One minute after the last record of the worked example."""

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.fiscal_trial.settings import ListOrder
-from tests.unit.gateway.fiscal.test_replay_hash import SYSTEM
+from tests.support.fiscal.sample_records import SYSTEM
 from tests.unit.gateway.fiscal_trial.client import Client, assert_error
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.fiscal_trial.journal import report
 from gateway.fiscal_trial.state import RecordRefusal
-from tests.unit.gateway.fiscal.test_replay_hash import ANCHOR
+from tests.support.fiscal.sample_records import ANCHOR, RECEIPT, with_field
 from tests.unit.gateway.fiscal_trial.client import (
     Client,
     assert_error,
@@ -16,7 +16,6 @@ from tests.unit.gateway.fiscal_trial.client import (
     numbered,
     transaction,
 )
-from tests.unit.gateway.test_fiscal_schema import RECEIPT, with_field
 
 
 def with_vat(code, percentage, region=None):

@@ -12,7 +12,7 @@ from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash, TrialSettings
 from gateway.fiscal_trial.state import RecordChain, RecordRefusal, TrialRecord
 from gateway.fiscal_trial.wire import TrialResponse, canonical_json
-from tests.unit.gateway.fiscal.test_replay_hash import ANCHOR, HASHES, SENT, SIGNATURE, SYSTEM
+from tests.support.fiscal.sample_records import ANCHOR, HASHES, RECEIPT, SENT, SIGNATURE, SYSTEM
 from tests.unit.gateway.fiscal_trial.client import (
     NOW,
     Client,
@@ -22,7 +22,6 @@ from tests.unit.gateway.fiscal_trial.client import (
     numbered,
     transaction,
 )
-from tests.unit.gateway.test_fiscal_schema import RECEIPT
 
 RECORDED_AT: Final = "2026-07-04T21:10:05+02:00"
 WRONG_HASH: Final = HASHES[HashVariant.OPERATION][0]

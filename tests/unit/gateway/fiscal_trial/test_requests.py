@@ -10,9 +10,8 @@ from gateway.fiscal_trial.journal import report
 from gateway.fiscal_trial.request_validation import VERSION
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.wire import TrialRequest
-from tests.unit.gateway.fiscal.test_replay_hash import ANCHOR, SYSTEM
+from tests.support.fiscal.sample_records import ANCHOR, CREATORS, SYSTEM
 from tests.unit.gateway.fiscal_trial.client import NOW, Client, assert_error, numbered, transaction
-from tests.unit.gateway.test_fiscal_schema import CREATORS
 
 
 @pytest.mark.parametrize(

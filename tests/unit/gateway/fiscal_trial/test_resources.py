@@ -6,9 +6,8 @@ import pytest
 
 from gateway.fiscal_trial.initial_state import TrialKey
 from gateway.fiscal_trial.resources import set_system_mode
-from tests.unit.gateway.fiscal.test_replay_hash import ANCHOR
+from tests.support.fiscal.sample_records import ANCHOR, RECEIPT, with_field
 from tests.unit.gateway.fiscal_trial.client import assert_error, transaction
-from tests.unit.gateway.test_fiscal_schema import RECEIPT, with_field
 
 ADDRESS: Final = {
     "line": {"type": "STREET_NUMBER", "street": "Rue Haute", "number": "2"},

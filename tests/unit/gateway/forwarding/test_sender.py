@@ -13,7 +13,7 @@ from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, Offe
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 EPOCH = bytes(16)
 LANES = {b"S": Lane.TELEMETRY, b"M": Lane.MONEY, b"C": Lane.CONTROL}

@@ -11,8 +11,8 @@ from gateway.forwarding.settlement import DeviceLogs
 from mesh.core.acknowledgement import sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.devices.device import open_device
-from tests.factory import LogWriter, Venue
-from tests.unit.mesh.core.test_acknowledgement import receipt_about
+from tests.support.factory import LogWriter, Venue
+from tests.support.settlement.acknowledgements import receipt_about
 
 
 @pytest.mark.parametrize(("role", "published"), [(Role.READER, 1), (Role.GATEWAY, 2)])

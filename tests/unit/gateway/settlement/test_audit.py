@@ -8,9 +8,9 @@ from gateway.settlement.audit import audit
 from gateway.settlement.database import DATABASE_FILE
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
-from tests.factory import LogWriter, Venue
-from tests.programs import TREE
-from tests.released import unpack
+from tests.support.factory import LogWriter, Venue
+from tests.support.paths import TREE
+from tests.support.releases import unpack
 
 POST_WITH_RELEASE = """
 import pathlib, pickle, sys

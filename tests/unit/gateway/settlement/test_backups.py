@@ -20,7 +20,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.system.files import AlreadyExists
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue("Copies")
 

@@ -43,7 +43,7 @@ from mesh.views.wristbands.number import wristband_number
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
 from reader.payments.refunds import plan_refund
-from tests.factory import NOON_MS, LogWriter, Venue, Wristband
+from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
 
 NOW_MS: Final = NOON_MS + 7_200_000
 

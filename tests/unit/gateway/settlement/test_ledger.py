@@ -17,7 +17,7 @@ from gateway.settlement_api import BatchResult, BatchStatus, OfferedBatch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 
 class Site:

@@ -23,9 +23,9 @@ from mesh.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.shell.service.night import read_night
 from mesh.shell.storage import stored_finality
-from tests.closing_night import ClosingNight, tapmesh
-from tests.factory import NOON_MS, Wristband
-from tests.programs import eventually
+from tests.support.factory import NOON_MS, Wristband
+from tests.support.night.closing import ClosingNight, tapmesh
+from tests.support.processes.programs import eventually
 
 
 @pytest.fixture

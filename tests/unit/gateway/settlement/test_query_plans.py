@@ -6,7 +6,7 @@ from gateway.backends.local_ledger import LocalLedger
 from gateway.backends.outbox import BackendOutbox
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 
 def irregular_logs(venue):

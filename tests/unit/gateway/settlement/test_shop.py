@@ -3,34 +3,19 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator
-from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-from gateway.settlement.service import SettlementService
 from gateway.settlement.shop import SECRET_FILE, BadShopSecret, ShopApi, read_shop_secrets
-from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.core.kinds import Role
 from mesh.shell.system.files import KeyFileExposed
 from mesh.web.http import Request, Response
-from tests.factory import Venue
-from tests.stocked import Office, offered
+from tests.support.settlement.shop_api import shop
 
-SECRETS = [b"the old one", b"the new one"]
+__all__ = ["shop"]  # Fixtures.
+
+
 ORDER = "/v1/orders/1"
 BEER = {"bar": "Bar A", "product": "Beer", "number": 1}
-
-
-@pytest.fixture
-async def shop(tmp_path: Path) -> AsyncIterator[ShopApi]:
-    venue = Venue()
-    office, settlement = Office(venue), venue.device("settlement", Role.SETTLEMENT)
-    office.deliver({("Bar A", 1): 3})
-    with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
-        ledger.accept(offered([office.log]))
-        yield ShopApi(SettlementService(ledger, settlement.certificate, settlement), SECRETS)
 
 
 async def send(

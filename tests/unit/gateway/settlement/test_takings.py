@@ -27,9 +27,9 @@ from mesh.entries.till import TillAction
 from mesh.limits import AMOUNT_MINOR_MAX, TIME_MS_MAX
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from tests.factory import LogWriter, Venue, Wristband
-from tests.ondisk.make import put
-from tests.register_log import RegisterLog, by_tap, cash, line
+from tests.support.devices.replicas import put
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.register.money_log import RegisterLog, by_tap, cash, line
 
 
 class Office:

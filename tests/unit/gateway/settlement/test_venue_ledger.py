@@ -28,8 +28,8 @@ from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.wristband_record import record_hash
-from tests.factory import LogWriter, Venue, Wristband
-from tests.memory_rows import MemoryRows
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.settlement.memory_rows import MemoryRows
 
 
 @cache

@@ -19,13 +19,11 @@ from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_CORROBORATION
 from mesh.shell.devices.device import open_device
 from mesh.views.wristbands.number import wristband_number
-from tests.cases import BARS, TILL, VENUE, ClonedWristband, uploads
-from tests.factory import Venue, Wristband
-from tests.office import write_office
-from tests.programs import unwrap
-from tests.unit.mesh.shell.devices.test_prover import hold
-
-OFFLINE = ("--no-mdns", "--interface", "127.0.0.1")
+from tests.support.devices.office import write_office
+from tests.support.devices.replicas import OFFLINE, device_with, office_with
+from tests.support.factory import Venue, Wristband
+from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
+from tests.support.processes.programs import unwrap
 
 
 @pytest.fixture
@@ -39,21 +37,10 @@ def run(*arguments, exit_code=0):
     return result.stdout if exit_code == 0 else unwrap(result.stderr)
 
 
-def device_with(scene, directory):
-    hold(VENUE.device("spare", Role.COURIER).write_directory(directory), *scene.logs)
-    return directory
-
-
 def ledger_with(scene, directory):
     VENUE.device("settlement", Role.SETTLEMENT).write_directory(directory)
     with closing(SqliteLedger(directory / DATABASE_FILE, VENUE.root)) as ledger:
         ledger.accept(uploads(scene.logs))
-    return directory
-
-
-def office_with(scene, directory):
-    write_office(VENUE, directory, TILL, *BARS)
-    hold(directory / "manager", scene.office, scene.till, scene.bar_a, scene.bar_b)
     return directory
 
 

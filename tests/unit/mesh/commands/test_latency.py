@@ -6,8 +6,8 @@ from mesh.commands.latency import LatencyReport, ReaderLookupError, reader_lines
 from mesh.core.kinds import Role
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.views.monitoring.latency import LatencyView
-from tests.factory import Venue
-from tests.unit.mesh.views.monitoring.test_latency import everything, told
+from tests.support.devices.latency import everything, told
+from tests.support.factory import Venue
 
 GREEN: dict[int, int] = {Measure.READ: 20_000, Measure.COMMIT: 5_000, Measure.TOTAL: 66_000}
 TORN: dict[int, int] = {Measure.READ: 30_000, Measure.UNFINISHED: 41_000}

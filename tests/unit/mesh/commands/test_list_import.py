@@ -1,11 +1,8 @@
 """Previews, dry runs and confirmations of the commands that take a list."""
 
-import os
 import re
 import shutil
-import sys
 import zipfile
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -21,6 +18,7 @@ from mesh.shell.office.manager import open_manager
 from mesh.shell.office.state import load_office
 from mesh.spreadsheets.prices import read_prices
 from reader.program.stall import make_stall
+from tests.support.processes.terminal import on_terminal
 
 LISTS = {
     "prices.csv": "product;price;deposit;staff;17:00-18:30;bars;supplier\nBeer;6,50;2;3;5;bar a;X\nWine;5,50;;;;;X\n",
@@ -179,27 +177,6 @@ def test_staff_changes_are_listed():
         "new: Carl, with the PIN from the list",
         "cannot sign in any more: Ben",
     ]
-
-
-def on_terminal(command, typed, streams=("stdin", "stdout")):
-    """Run a command with `streams` on a pseudo-terminal. Return its exit status and the terminal's output."""
-    controller, terminal = os.openpty()
-    with ExitStack() as stack:
-        stack.callback(os.close, controller)
-        os.write(controller, typed.encode())
-        with (
-            pytest.MonkeyPatch.context() as patch,
-            os.fdopen(terminal, closefd=False) as keys,
-            os.fdopen(terminal, "w") as screen,
-        ):
-            for name in streams:
-                patch.setattr(sys, name, keys if name == "stdin" else screen)
-            status = main(command.split(), standalone_mode=False) or 0
-            screen.write("<end>")
-        output = b""
-        while not output.endswith(b"<end>"):
-            output += os.read(controller, 4096)
-    return status, output.decode()
 
 
 @pytest.mark.proves("C16")

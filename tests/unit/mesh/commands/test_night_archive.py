@@ -16,9 +16,9 @@ from mesh.shell.archive.logs import log_member
 from mesh.shell.archive.manifest import decode_manifest
 from mesh.shell.service.night import open_holdings
 from mesh.views.config.automerge_document import ConfigEdit, make_change
-from tests.closing_night import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
-from tests.factory import LogWriter, Venue, Wristband
-from tests.property.test_reckoning import AUDITOR
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.night.closing import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
+from tests.support.settlement.auditor import AUDITOR
 
 
 @pytest.fixture

@@ -14,12 +14,11 @@ from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.service.night import open_holdings, read_night
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.wristbands.number import wristband_number
-from tests.cases import ClonedWristband
-from tests.closing_night import ID_KEY, ClosingNight, tapmesh
-from tests.night_event import Bar, Event, ReleasedBar
-from tests.office import write_office
-from tests.unit.mesh.commands.test_cases import OFFLINE, device_with, office_with
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.office import write_office
+from tests.support.devices.replicas import OFFLINE, device_with, office_with, store_logs
+from tests.support.histories.clone_case import ClonedWristband
+from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
+from tests.support.night.event import Bar, Event, ReleasedBar
 
 PRINTED = re.compile(r"[Rr]un(?: at the office| on .+?)?: tapmesh (.*)$", re.MULTILINE)
 SYNCING = {"write-off", "close-for", "end-event", "publish"}
@@ -54,7 +53,7 @@ class Office:
     def receive(self, *, without=()):
         for path in (self.directory / "manager").glob("replica.db*"):
             path.unlink()
-        hold(self.directory / "manager", *(log for log in self.event.logs if log not in without))
+        store_logs(self.directory / "manager", *(log for log in self.event.logs if log not in without))
 
     def run(self, *words, code=0):
         return " ".join(tapmesh("night", *words, "--venue", self.directory, *OFFLINE, code=code).split())

@@ -10,8 +10,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from tests.factory import LogWriter, Venue
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Venue
 
 
 @pytest.mark.parametrize("method", PaymentMethod, ids=lambda method: method.name)
@@ -23,7 +23,7 @@ def test_payment_method_appears_in_the_table_and_the_csv(tmp_path, method):
     bar, order = LogWriter(venue.device("Bar A", Role.READER)), Order(b"", 0, 0, 0, (open_amount_line(650),))
     bar.append(Kind.SALE, SaleBody(1, bytes(16), order, (Tender(method, 650, bytes(16)),)).encode())
     directory = bar.device.write_directory(tmp_path / "bar")
-    hold(directory, office, bar)
+    store_logs(directory, office, bar)
 
     result = CliRunner().invoke(report, [str(directory), "--csv", str(tmp_path / "sales.csv")])
     assert result.exit_code == 0, result.output

@@ -15,10 +15,10 @@ from mesh.shell.office.manager import open_manager
 from mesh.shell.office.revoke import CutoffPosition, CutoffPreset, preview_revocation, revoke
 from mesh.views.night.nights import find_nights
 from mesh.views.wristbands.number import wristband_number
-from tests.factory import NOON_MS, LogWriter, Venue, Wristband
-from tests.office import write_office
-from tests.unit.mesh.commands.test_list_import import on_terminal
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.office import write_office
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
+from tests.support.processes.terminal import on_terminal
 
 DAY_MS = 24 * 3_600_000
 THEFT_MS = NOON_MS + DAY_MS + 600_000
@@ -47,7 +47,7 @@ class Theft:
         self.before_theft = f"{self.second.log_id.hex()[:12]}:1"
 
     def hold(self, *logs):
-        hold(self.directory / "manager", *logs)
+        store_logs(self.directory / "manager", *logs)
 
     def run(self, *options, name="till", status=0):
         result = CliRunner().invoke(main, ["venue", "revoke", name, "--venue", str(self.directory), *options])

@@ -15,7 +15,8 @@ from mesh.core.settlement_signature import BadSettlementSignature, NotSettlement
 from mesh.core.signing import Domain
 from mesh.errors import PeerError
 from mesh.limits import ACK_BYTES_MAX, ACK_QUARANTINED_IDS_MAX, ENTRY_SEQ_MAX
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
+from tests.support.settlement.acknowledgements import receipt_about
 from tests.vectors.make import flipped
 
 VECTORS = Path(__file__).parents[3] / "vectors" / "receipt.json"
@@ -34,21 +35,6 @@ def signed(fields):
 
 def changed(**change):
     return replace(ACK, **change)
-
-
-def receipt_about(log, device):
-    return acknowledgement.Acknowledgement(
-        log_id=log.log_id,
-        head_seq=log.head_seq,
-        head_id=log.head_id,
-        count=log.head_seq + 1,
-        sum_minor=650,
-        verified_up_to=log.head_seq + 1,
-        set_aside_count=1,
-        set_aside=(log.head_id,),
-        store_epoch=bytes(range(16)),
-        certificate=device.certificate.der,
-    )
 
 
 @pytest.mark.proves("B4")

@@ -17,8 +17,8 @@ from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.replication.trust import TrustView
 from mesh.views.membership.bundle_keys import BundleKeysView
-from tests.factory import LogWriter, Venue
-from tests.harness import runs_of
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.network import runs_of
 
 VENUE = Venue("Bundles")
 OFFICE, SECOND = VENUE.device("office", Role.MANAGER), VENUE.device("second", Role.MANAGER)

@@ -22,7 +22,7 @@ from mesh.core.entry import (
 )
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 from tests.vectors.make import altered, flipped, moved_boundary, payload_of, resigned
 
 VENUE = Venue()

@@ -6,7 +6,7 @@ from cryptography import x509
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.kinds import Role
 from mesh.limits import NAME_CHARS_MAX
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from mesh.core.kinds import Role
 from mesh.core.signing import encode_statement
 from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, NAME_CHARS_MAX, REQUEST_BYTES_MAX
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 VENUE = Venue("Enrolment")
 BAR = VENUE.device("Bar A", Role.READER)

@@ -9,7 +9,7 @@ from mesh.core.fork import NotAFork, check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Role
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)

@@ -11,7 +11,7 @@ from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.join_code import secret_digest
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 BAR = join.DeviceAssignment("Bar A", frozenset({Role.TILL, Role.READER}), "north")
 SPARE = join.DeviceAssignment("Spare", frozenset({Role.COURIER}), None)

@@ -29,11 +29,22 @@ from mesh.shell.office.revoke import CutoffPosition, revoke
 from mesh.shell.service.status import status_on_disk
 from mesh.views.config.causal_closure import ExclusionReason, causal_closure
 from reader.program.closing import announce_closing, announce_opening
-from tests.factory import LogWriter, Wristband
-from tests.harness import Puppet, World, messages_in
-from tests.office import write_office
-from tests.pieces import FILLER, at, filled, forked, genesis_of, part
-from tests.quotas import BAR, FAULTY, LOGS, OTHER, VENUE, bring, flood, offer, revocation, shrink_quotas
+from tests.support.devices.office import write_office
+from tests.support.factory import LogWriter, Wristband
+from tests.support.replication.batches import FILLER, at, filled, forked, genesis_of, part
+from tests.support.replication.network import Puppet, World, messages_in
+from tests.support.replication.quotas import (
+    BAR,
+    FAULTY,
+    LOGS,
+    OTHER,
+    VENUE,
+    bring,
+    flood,
+    offer,
+    revocation,
+    shrink_quotas,
+)
 
 
 @pytest.fixture
@@ -85,15 +96,15 @@ async def test_store_from_before_quotas_opens_whole_and_names_the_device(tmp_pat
 
 def test_log_that_was_refused_as_empty_is_fetched_once_it_has_entries(monkeypatch):
     shrink_quotas(monkeypatch)
-    mote, logs = World().join(BAR), flood(LOGS + DEFERRED_PER_LANE_MAX + 5, 2)
-    author, forgotten, recent = Puppet(mote, FAULTY), logs[LOGS + 1], logs[-1]
+    host, logs = World().join(BAR), flood(LOGS + DEFERRED_PER_LANE_MAX + 5, 2)
+    author, forgotten, recent = Puppet(host, FAULTY), logs[LOGS + 1], logs[-1]
     for log in logs:
         author.send_run(part(log, 0, 0))
     for log in (recent, forgotten):
         author.send_run(part(log, 1, 1))
-    assert mote.node.frontier.logs[recent.log_id].height == 1
+    assert host.node.frontier.logs[recent.log_id].height == 1
     assert Want(forgotten.log_id, at(forgotten, 1), ()) in author.heard()
-    assert author.connected and len(mote.notes) == 1
+    assert author.connected and len(host.notes) == 1
 
 
 def test_comparison_of_differing_surplus_backs_off(monkeypatch):
@@ -140,10 +151,10 @@ def test_raised_cutoff_is_fetched_from_a_peer_whose_head_is_beyond_it(monkeypatc
 
 def test_fork_proofs_are_limited_per_forking_device(monkeypatch):
     monkeypatch.setattr("mesh.replication.ingest.PROOF_BYTES_PER_DEVICE_MAX", 1)
-    mote, logs = World().join(BAR), [*flood(3), filled(OTHER, 2)]
-    bring(mote, *logs, *(forked(log, 1, 2) for log in logs))
-    assert [proof.log_id for proof in mote.proofs] == [logs[0].log_id, logs[-1].log_id]
-    assert len(mote.contested) == 4
+    host, logs = World().join(BAR), [*flood(3), filled(OTHER, 2)]
+    bring(host, *logs, *(forked(log, 1, 2) for log in logs))
+    assert [proof.log_id for proof in host.proofs] == [logs[0].log_id, logs[-1].log_id]
+    assert len(host.contested) == 4
 
 
 def test_overfull_bucket_is_split_into_valid_frames():

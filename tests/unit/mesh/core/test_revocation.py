@@ -23,9 +23,9 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS
 from mesh.replication.messages import Announce, BatchMessage, Bye
 from mesh.replication.trust import TrustView
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import Puppet, World, runs_of
-from tests.pieces import FILLER, filled
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.replication.batches import FILLER, filled
+from tests.support.replication.network import Puppet, World, runs_of
 
 VENUE = Venue("Revocation")
 OFFICE = VENUE.device("office", Role.MANAGER)

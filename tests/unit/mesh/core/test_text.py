@@ -17,7 +17,7 @@ from mesh.testing.scenario import load_scenario, parse_scenario
 from mesh.web.access import load_or_create_token, new_token
 from mesh.web.tls import self_signed_context
 from reader.display.translation import load_translator
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 SAVED = {
     "with a byte order mark": lambda text: text.encode("utf-8-sig"),

@@ -12,8 +12,8 @@ from mesh.courier.snapshot import LogSnapshot
 from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
 from mesh.replication.frontier import Frontier
 from mesh.views.monitoring.priority_entries import PriorityEntry
-from tests.couriers import Office, Phone
-from tests.factory import LogWriter, Venue
+from tests.support.couriers.site import Office, Phone
+from tests.support.factory import LogWriter, Venue
 
 
 def test_capacity_is_shared_fairly_and_revoked_authors_come_last():

@@ -19,9 +19,9 @@ from mesh.shell.devices.key_distribution import distribute_missing_keys, rotate
 from mesh.shell.devices.sealed_keys import decrypt_keys
 from mesh.shell.office.authority import open_authority
 from mesh.shell.service.status import StatusReporter
-from tests.couriers import CASH_SALE, Office, Phone
-from tests.factory import Venue
-from tests.tiers import first_is_quick
+from tests.support.couriers.site import CASH_SALE, Office, Phone
+from tests.support.factory import Venue
+from tests.support.tiers import first_is_quick
 
 
 @pytest.fixture

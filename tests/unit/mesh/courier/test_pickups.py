@@ -6,7 +6,7 @@ from mesh.courier.pickups import PickupQueue
 from mesh.entries.courier_pickup import Pickup, encode_pickup
 from mesh.limits import CARRIED_LOGS_MAX, CARRYING_PHONES_MAX
 from mesh.views.monitoring.couriers import PhoneInTransit, PickupsView
-from tests.saved_tables import save
+from tests.support.devices.saved_tables import save
 
 PHONE = bytes(8)
 

@@ -18,9 +18,9 @@ from mesh.courier.server import REQUEST_BYTES_MAX, PhoneServer
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.program import Program
-from tests.browser import ask
-from tests.factory import LogWriter, Wristband
-from tests.system.processes import Enrolled, own_venue
+from tests.support.factory import LogWriter, Wristband
+from tests.support.network.http_clients import ask
+from tests.support.processes.nodes import Enrolled, own_venue
 
 PHONE = "00112233aabbccdd"
 TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(3 * PARCELS_PER_PHONE_MAX)]

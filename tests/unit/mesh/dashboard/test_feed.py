@@ -7,7 +7,7 @@ import trio
 
 from mesh.dashboard.feed import CPU_SHARE_MAX, PAUSE_S_MIN, ReportFeed
 from mesh.errors import StorageError
-from tests.night_reports import troubled_night
+from tests.support.night.reports import troubled_night
 
 
 class Device:

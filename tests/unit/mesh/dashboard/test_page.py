@@ -12,7 +12,7 @@ from mesh.dashboard.page import render_page
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
 from mesh.views.night.report import DeviceState, EventTotals, MoneyPlaces, Observer, Problem, Severity
-from tests.night_reports import HOUR_MS, NOW_MS, bar, complete_night, festival_night, silence, troubled_night
+from tests.support.night.reports import HOUR_MS, NOW_MS, bar, complete_night, festival_night, silence, troubled_night
 
 HOSTILE = "\"'><script>&"
 

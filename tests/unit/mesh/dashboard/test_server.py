@@ -12,8 +12,8 @@ import pytest
 from mesh.dashboard.server import CERTIFICATE_FILE, FILES, TOKEN_FILE, open_endpoint
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
-from tests.night_reports import serving, troubled_night
-from tests.programs import PATIENCE_S
+from tests.support.night.reports import serving, troubled_night
+from tests.support.processes.programs import PATIENCE_S
 
 
 def request(endpoint, path, method="GET", **headers):

@@ -9,7 +9,7 @@ from mesh.core.quota import Usage, quota_of
 from mesh.device.heartbeat_schedule import EARLY_DELAY_S, FIRST_DELAY_S, HeartbeatSchedule
 from mesh.entries.heartbeat import Heartbeat, PeerLink
 from mesh.limits import QUOTA_WARN_SHARE
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 BAR = Venue().device("bar", Role.READER)
 TYPICAL = Heartbeat(600, "main stage", links=(PeerLink(b"peer", 3),) * 6)

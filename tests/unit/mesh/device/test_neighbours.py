@@ -6,7 +6,7 @@ from mesh.core.kinds import Role
 from mesh.device.neighbours import RELEASE_MS, Neighbours
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, decode_heartbeat
 from mesh.entries.wristband_record import key_id
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 VENUE = Venue()
 OWN, *PEERS = (VENUE.device(f"bar {number}", Role.READER).certificate for number in range(5))

@@ -9,9 +9,9 @@ from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
 from mesh.testing.virtual.store import BatchPool, MemoryStore
-from tests.factory import Venue
-from tests.harness import messages_in, runs_of
-from tests.pieces import filled
+from tests.support.factory import Venue
+from tests.support.replication.batches import filled
+from tests.support.replication.network import messages_in, runs_of
 
 LOG = filled(Venue().device("bar A", Role.READER), 10)
 FRAME = encode_message(TransferPlan(LOG.log_id, 1, 1))

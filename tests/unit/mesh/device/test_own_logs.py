@@ -12,7 +12,7 @@ from mesh.errors import LocalError
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import LogSigner
 from mesh.views.device_views import DeviceViews
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 NOW_MS = 1_780_000_000_000
 VENUE = Venue()

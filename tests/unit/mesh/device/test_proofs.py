@@ -6,9 +6,9 @@ from mesh.device.proofs import DoubleSpendProofs, find_signed_tap
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.replication.events import SignatureFailed
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import runs_of
-from tests.pieces import genesis_of
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.replication.batches import genesis_of
+from tests.support.replication.network import runs_of
 
 VENUE = Venue("Proofs")
 BAND = Wristband(VENUE, 1)

@@ -11,7 +11,7 @@ from mesh.device.upgrades import UpgradeTracker
 from mesh.replication.frontier import LogState
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import LogSigner
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 VENUE = Venue()
 BAR, OTHER = (VENUE.device(name, Role.READER) for name in ("bar", "other"))

@@ -6,8 +6,8 @@ from mesh.core.kinds import Role
 from mesh.device.writing import deferred_write, heights
 from mesh.replication.events import Accepted
 from mesh.testing.virtual.store import BatchPool, MemoryStore
-from tests.factory import Venue
-from tests.pieces import filled, genesis_of, opened, part
+from tests.support.factory import Venue
+from tests.support.replication.batches import filled, genesis_of, opened, part
 
 LOG = filled(Venue().device("bar A", Role.READER), 6)
 

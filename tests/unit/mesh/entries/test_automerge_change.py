@@ -9,56 +9,11 @@ from mesh.core.kinds import Role
 from mesh.entries.automerge_change import BadChange, Change, ChangeTooBig, parse_change
 from mesh.views.config.causal_closure import ExclusionReason
 from mesh.views.config.document import RefusedChange, VenueConfigView
+from tests.support.automerge_changes import ACTOR, content, framed, signed, unsigned
 
 ACTION, RAW_COLUMN, KEY_STRING, BOOLEAN, INTEGER = 0x42, 0x57, 0x15, 0x34, 0x56
 """Specifications of columns; the low three bits are the type, bit 3 says that it is compressed."""
 ROWS_MAX = limits.DOCUMENT_CHANGE_OPERATIONS_MAX
-ACTOR = b"B" * 16
-
-
-def unsigned(value):
-    """Unsigned LEB128."""
-    encoded = b""
-    while value > 0x7F:
-        encoded += bytes([value & 0x7F | 0x80])
-        value >>= 7
-    return encoded + bytes([value])
-
-
-def signed(value):
-    """Signed LEB128."""
-    encoded = b""
-    while not -64 <= value < 64:
-        encoded += bytes([value & 0x7F | 0x80])
-        value >>= 7
-    return encoded + bytes([value & 0x7F])
-
-
-def framed(content, *, length=None, kind=b"\x01"):
-    """A chunk: magic, checksum, type, length, content."""
-    chunk = kind + unsigned(len(content) if length is None else length) + content
-    return bytes.fromhex("856f4a83") + hashlib.sha256(chunk).digest()[:4] + chunk
-
-
-def content(
-    *,
-    dependencies=(),
-    actor=ACTOR,
-    seq=b"\x01",
-    start_op=b"\x01",
-    time=b"\x00",
-    message=b"",
-    actors=(),
-    columns=(),
-    trailer=b"",
-):
-    data = unsigned(len(dependencies)) + b"".join(dependencies) + unsigned(len(actor)) + actor
-    data += seq + start_op + time + unsigned(len(message)) + message
-    data += unsigned(len(actors)) + b"".join(unsigned(len(item)) + item for item in actors)
-    data += unsigned(len(columns)) + b"".join(
-        unsigned(specification) + unsigned(len(rows)) for specification, rows in columns
-    )
-    return data + b"".join(rows for _, rows in columns) + trailer
 
 
 def parse(**fields):

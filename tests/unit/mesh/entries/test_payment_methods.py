@@ -10,7 +10,7 @@ from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.views.register.sales import sales_by_day, spreadsheet_rows
 from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 EUR = Currency("EUR", 2)
 HEADING = ReportHeading("bar", str, str)

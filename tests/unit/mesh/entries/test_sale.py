@@ -22,7 +22,7 @@ from mesh.entries.sale import BadSale, Order, SaleBody, Tender, decode_sale, der
 from mesh.entries.table import body_fields, validation_error
 from mesh.shell.devices.device import open_device
 from mesh.views.device_views import DeviceViews
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 NONCE = bytes(range(16))
 ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_amount_line(650),))

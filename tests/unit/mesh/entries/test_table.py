@@ -14,7 +14,7 @@ from mesh.entries.table import body_fields, entry_fields, kind_name
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from tests.factory import NO_DOCUMENT, NOON_MS, LogWriter, Venue, Wristband
+from tests.support.factory import NO_DOCUMENT, NOON_MS, LogWriter, Venue, Wristband
 
 VENUE = Venue("Shown")
 BAR = VENUE.device("bar A", Role.READER, Role.TILL)

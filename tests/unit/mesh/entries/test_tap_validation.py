@@ -15,7 +15,7 @@ from mesh.entries.transaction import BLANK, CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, key_id
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SLOT_BYTES_MAX, ENTRY_BODY_BYTES_MAX
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 KEY = b"bar1"
 AUTHOR = LogAuthor(KEY, frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.SALE}), bytes(32))

@@ -1,6 +1,5 @@
 """The clone exposure bound: worked examples, simulated thieves and command output."""
 
-import json
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,6 @@ from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.commands.exposure import exposure
 from mesh.commands.limits import limits_command
 from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.offline_limits import OfflineLimits
@@ -21,6 +19,7 @@ from mesh.planning.profile import SpendingProfile, suggest
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.views.wristbands.view import WristbandsView
+from tests.support.planning import figures, run
 
 LIMITS = OfflineLimits(ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0)
 THREAT = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
@@ -137,16 +136,6 @@ def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound():
 
 
 # -- Command output ------------------------------------------------------------------------------------------------
-
-
-def run(*arguments):
-    return CliRunner().invoke(exposure, arguments)
-
-
-def figures(*arguments):
-    result = run(*arguments, "--json")
-    assert result.exit_code == 0, result.output
-    return json.loads(result.stdout)
 
 
 @pytest.fixture

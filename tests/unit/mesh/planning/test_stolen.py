@@ -28,8 +28,8 @@ from mesh.planning.stolen import CashSource, ChipKind, StolenDeviceExposure
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
-from tests.counter import MAC_KEY, World, greens
-from tests.unit.mesh.planning.test_exposure import figures
+from tests.support.planning import figures
+from tests.support.register.checkout import MAC_KEY, World, greens
 
 LIMITS = OfflineLimits(
     ceiling_minor=6000, taps_max=20, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0

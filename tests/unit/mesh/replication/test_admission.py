@@ -2,8 +2,8 @@
 
 from mesh.limits import LOGS_MAX
 from mesh.replication.events import Close, Note
-from tests.one_node import genesis_of, run_of, written
-from tests.unit.mesh.replication.helpers import AUTHOR, connected
+from tests.support.replication.node_driver import genesis_of, run_of, written
+from tests.support.replication.sample_logs import AUTHOR, connected
 
 
 def test_author_of_one_log_too_many_keeps_its_link():

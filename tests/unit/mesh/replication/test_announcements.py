@@ -11,10 +11,20 @@ from mesh.replication import events
 from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import Announce, Digest, Hello, Want
-from tests.factory import LogWriter, Venue
-from tests.one_node import KIND, OneNode, SentMessage, at, genesis_of, hung_up, run_of, taken, written
-from tests.pieces import forked, proof_of
-from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, SELF, VENUE, connected
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.batches import forked, proof_of
+from tests.support.replication.node_driver import (
+    KIND,
+    OneNode,
+    SentMessage,
+    at,
+    genesis_of,
+    hung_up,
+    run_of,
+    taken,
+    written,
+)
+from tests.support.replication.sample_logs import AUTHOR, OTHER, RELAY, SELF, VENUE, connected
 from tests.vectors.make import flipped
 
 

@@ -8,8 +8,8 @@ from mesh.limits import BUCKETS_COUNT
 from mesh.replication import anti_entropy
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Branch, Frontier, LogSummary
 from mesh.replication.messages import BucketLogs, FrontierPart
-from tests.one_node import genesis_of, written
-from tests.unit.mesh.replication.helpers import AUTHOR
+from tests.support.replication.node_driver import genesis_of, written
+from tests.support.replication.sample_logs import AUTHOR
 
 GENESES = {lane: genesis_of(written(AUTHOR, 1, lane=lane)) for lane in Lane}
 

@@ -15,8 +15,8 @@ from mesh.replication.backlog import (
 from mesh.replication.events import LinkDown
 from mesh.replication.frontier import LogSummary
 from mesh.replication.messages import FrontierPart
-from tests.one_node import at, run_of, written
-from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, VENUE, connected
+from tests.support.replication.node_driver import at, run_of, written
+from tests.support.replication.sample_logs import AUTHOR, OTHER, RELAY, VENUE, connected
 
 LOG, OTHER_LOG = b"L" * 16, b"M" * 16
 PEER, LIAR = 1, 2

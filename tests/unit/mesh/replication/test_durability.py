@@ -7,8 +7,8 @@ from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.events import LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
 from mesh.replication.messages import DurableAck, Hello
-from tests.one_node import SentMessage, holding, run_of, written
-from tests.unit.mesh.replication.helpers import BAR, COURIER, TILL, VENUE
+from tests.support.replication.node_driver import SentMessage, holding, run_of, written
+from tests.support.replication.sample_logs import BAR, COURIER, TILL, VENUE
 
 LOG = written(BAR, 10)
 EARLIER = written(BAR, 4, number=1)

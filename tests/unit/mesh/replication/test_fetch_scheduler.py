@@ -5,7 +5,7 @@ import pytest
 from mesh.core.entry import Position
 from mesh.limits import BRANCHES_PER_LOG_MAX, WANT_RETRY_S
 from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK, WANTS_LOW_WATER, Fetch, FetchScheduler
-from tests.pieces import is_in_flight
+from tests.support.replication.batches import is_in_flight
 
 LOG, OTHER_LOG, THIRD_LOG = b"L" * 16, b"M" * 16, b"N" * 16
 FIVE, NINE = Position(5, b"5" * 32), Position(9, b"9" * 32)

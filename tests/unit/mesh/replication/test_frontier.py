@@ -16,9 +16,9 @@ from mesh.replication.frontier import (
     TooManyBranches,
     entry_count,
 )
-from tests.factory import LogWriter
-from tests.pieces import at, forked, genesis_of, opened, part
-from tests.unit.mesh.replication.helpers import BAR, FORK, MAIN
+from tests.support.factory import LogWriter
+from tests.support.replication.batches import at, forked, genesis_of, opened, part
+from tests.support.replication.sample_logs import BAR, FORK, MAIN
 
 
 def frontier_up_to(last_seq):

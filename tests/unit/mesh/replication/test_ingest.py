@@ -4,8 +4,8 @@ from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.events import Accepted, AppendProof, Attached, LogUntrusted, Note, ReadBack, Relabel
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import COMPARISONS_MAX
-from tests.pieces import FILLER, IngestDriver, at, filled, forked, part, proof_of
-from tests.unit.mesh.replication.helpers import BAR, FORK, GENESIS, MAIN, accepted, ingested
+from tests.support.replication.batches import FILLER, IngestDriver, at, filled, forked, part, proof_of
+from tests.support.replication.sample_logs import BAR, FORK, GENESIS, MAIN, accepted, ingested
 
 LOG = MAIN.log_id
 

@@ -5,9 +5,9 @@ from mesh.core.revocation import parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.replication.events import Accepted, AppendProof, LogUntrusted, Note, ReadBack, Relabel, Revoked
 from mesh.replication.frontier import Segment
-from tests.factory import LogWriter
-from tests.pieces import FILLER, IngestDriver, at, filled, forked, genesis_of, part, proof_of
-from tests.unit.mesh.replication.helpers import BAR, FORK, GENESIS, MAIN, VENUE, accepted, ingested
+from tests.support.factory import LogWriter
+from tests.support.replication.batches import FILLER, IngestDriver, at, filled, forked, genesis_of, part, proof_of
+from tests.support.replication.sample_logs import BAR, FORK, GENESIS, MAIN, VENUE, accepted, ingested
 
 OFFICE = VENUE.device("office", Role.MANAGER)
 LOG = MAIN.log_id

@@ -7,11 +7,11 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX, WANT_RETRY_S, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.replication import messages
 from mesh.replication.announcements import REMIND_PAUSE_S
-from tests.factory import LogWriter, Venue
-from tests.harness import Puppet, World, runs_of
-from tests.one_node import KIND, at, run_of, written
-from tests.pieces import forked
-from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, SELF, VENUE
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.batches import forked
+from tests.support.replication.network import Puppet, World, runs_of
+from tests.support.replication.node_driver import KIND, at, run_of, written
+from tests.support.replication.sample_logs import AUTHOR, OTHER, RELAY, SELF, VENUE
 from tests.vectors.make import flipped
 
 

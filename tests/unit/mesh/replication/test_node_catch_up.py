@@ -11,8 +11,8 @@ from mesh.replication.events import InSync, LinkUp, OwnAppended, Received, Send,
 from mesh.replication.messages import BatchMessage, encode_message
 from mesh.replication.node import Node
 from mesh.replication.session import Session
-from tests.factory import Venue
-from tests.one_node import written
+from tests.support.factory import Venue
+from tests.support.replication.node_driver import written
 
 LINK = 1
 ROUNDS_MAX = 100

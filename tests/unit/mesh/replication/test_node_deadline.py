@@ -8,8 +8,8 @@ from mesh.replication.anti_entropy import CATCH_UP_PAUSE_S
 from mesh.replication.events import Close, LinkDown, LinkUp
 from mesh.replication.messages import Announce, Digest
 from mesh.replication.node import KEEPALIVE_EARLY_S
-from tests.one_node import OneNode, SentMessage, at, written
-from tests.unit.mesh.replication.helpers import OTHER, RELAY, SELF, connected
+from tests.support.replication.node_driver import OneNode, SentMessage, at, written
+from tests.support.replication.sample_logs import OTHER, RELAY, SELF, connected
 
 
 def wake(bar):

@@ -10,8 +10,8 @@ from mesh.replication import events, messages
 from mesh.replication.anti_entropy import LOGS_PER_FRAME as FRONTIER_LOGS_PER_FRAME
 from mesh.replication.digest_exchange import COMPARE_PAUSE_S
 from mesh.replication.frontier import LogSummary
-from tests.one_node import OneNode, SentMessage, at, holding, hung_up, run_of, taken, written
-from tests.unit.mesh.replication.helpers import AUTHOR, COURIER, OTHER, RELAY, SELF, VENUE, connected
+from tests.support.replication.node_driver import OneNode, SentMessage, at, holding, hung_up, run_of, taken, written
+from tests.support.replication.sample_logs import AUTHOR, COURIER, OTHER, RELAY, SELF, VENUE, connected
 
 OTHER_DIGEST = b"\x07" * 32
 

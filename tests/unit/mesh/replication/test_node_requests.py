@@ -5,9 +5,18 @@ from mesh.core.kinds import Lane
 from mesh.replication.events import LinkDown, Located, PeerPlan, Serve
 from mesh.replication.frontier import Branch, DetachedSegment, LogSummary, Segment
 from mesh.replication.messages import Announce, FrontierPart, Missing, TransferPlan, Want
-from tests.one_node import OneNode, SentMessage, at, genesis_of, holding, hung_up, run_of, written
-from tests.pieces import forked
-from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, SELF, connected
+from tests.support.replication.batches import forked
+from tests.support.replication.node_driver import (
+    OneNode,
+    SentMessage,
+    at,
+    genesis_of,
+    holding,
+    hung_up,
+    run_of,
+    written,
+)
+from tests.support.replication.sample_logs import AUTHOR, OTHER, RELAY, SELF, connected
 
 
 def with_fork():

@@ -12,8 +12,8 @@ from mesh.replication.events import LinkUp, Located, OwnAppended, Received, Send
 from mesh.replication.frontier import Branch
 from mesh.replication.messages import BatchMessage, Buckets, TransferPlan, encode_message
 from mesh.replication.node import Node
-from tests.factory import Venue
-from tests.one_node import KIND, genesis_of, run_of, written
+from tests.support.factory import Venue
+from tests.support.replication.node_driver import KIND, genesis_of, run_of, written
 
 LOGS = 3000
 KEEPALIVE_BYTES_MAX = 64

@@ -8,7 +8,7 @@ from mesh.limits import LINKS_MAX
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, SETTLE_S
 from mesh.replication.overlay_events import CandidateFound
 from mesh.replication.overlay_gateway import KEEP_S, POLL_AFTER_S
-from tests.overlays import Overlays
+from tests.support.replication.overlays import Overlays
 
 
 class SplitZone:

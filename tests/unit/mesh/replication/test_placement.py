@@ -5,9 +5,9 @@ from mesh.core.entry import sign_entry
 from mesh.replication import placement
 from mesh.replication.frontier import Segment
 from mesh.replication.placement import CandidateBranch, Duplicate, Extends, Forks, NeedsComparison, Unconnected
-from tests.factory import NOON_MS
-from tests.pieces import FILLER, at, forked, opened, part
-from tests.unit.mesh.replication.helpers import BAR, FORK, MAIN
+from tests.support.factory import NOON_MS
+from tests.support.replication.batches import FILLER, at, forked, opened, part
+from tests.support.replication.sample_logs import BAR, FORK, MAIN
 
 DEEP = forked(MAIN, 3, 12, b"deep")
 """Leaves `MAIN` at seq 3, below `FORK`."""

@@ -11,10 +11,10 @@ from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Frontier, LogSumm
 from mesh.replication.ingest import VERIFY_AT_ONCE_ENTRIES_MAX
 from mesh.replication.messages import Announce, BucketLogs, Digest, FrontierPart, Missing, Prune, Want
 from mesh.replication.plumtree import IDLE_LOG_S, PUSHED_BYTES_MAX
-from tests.factory import LogWriter
-from tests.one_node import KIND, OneNode, SentMessage, at, run_of, taken, written
-from tests.pieces import forked, proof_of
-from tests.unit.mesh.replication.helpers import AUTHOR, OTHER, RELAY, SELF, VENUE, connected
+from tests.support.factory import LogWriter
+from tests.support.replication.batches import forked, proof_of
+from tests.support.replication.node_driver import KIND, OneNode, SentMessage, at, run_of, taken, written
+from tests.support.replication.sample_logs import AUTHOR, OTHER, RELAY, SELF, VENUE, connected
 
 FROM_AUTHOR, TO_RELAY, TO_OTHER = 1, 2, 3
 

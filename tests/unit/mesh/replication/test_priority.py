@@ -8,9 +8,9 @@ from mesh.replication import events
 from mesh.replication.frontier import Branch, Frontier, LogSummary
 from mesh.replication.messages import Announce, FrontierPart, Want, encode_message
 from mesh.replication.priority import ACKNOWLEDGEMENT_LOG_ENTRIES, Priority, in_transfer_order, priority_of
-from tests.factory import NOON_MS, LogWriter, Venue
-from tests.harness import Mote, World, runs_of
-from tests.one_node import KIND, OneNode, SentMessage, at, genesis_of, holding, run_of, written
+from tests.support.factory import NOON_MS, LogWriter, Venue
+from tests.support.replication.network import MemoryHost, World, runs_of
+from tests.support.replication.node_driver import KIND, OneNode, SentMessage, at, genesis_of, holding, run_of, written
 
 DAY_MS = 86_400_000
 VENUE = Venue()
@@ -38,13 +38,13 @@ CLASSES = [CONTROL, *MONEY, [BATCHES, RELEASED_RECEIPTS, *daily(Lane.TELEMETRY, 
 CLASS_OF = {log.log_id: number for number, logs in enumerate(CLASSES) for log in logs}
 
 
-class Spare(Mote):
+class Spare(MemoryHost):
     """Records the order in which logs arrive."""
 
     def __init__(self, world, device):
         super().__init__(world, device, "")
         self.arrivals = []
-        world.motes.append(self)
+        world.hosts.append(self)
 
     def carry_out(self, effect):
         if isinstance(effect, events.Accepted):
@@ -52,16 +52,16 @@ class Spare(Mote):
         super().carry_out(effect)
 
 
-def store(mote, log, first_seq=0):
+def store(host, log, first_seq=0):
     for batch in runs_of(log, first_seq, length=4):
-        mote.post(events.BatchImported(genesis_of(log), batch))
+        host.post(events.BatchImported(genesis_of(log), batch))
 
 
 def veteran(world, device):
-    mote = world.join(device)
+    host = world.join(device)
     for log in sorted((log for logs in CLASSES for log in logs), key=lambda log: log.log_id):
-        store(mote, log)
-    return mote
+        store(host, log)
+    return host
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from mesh.replication.events import LinkDown, LinkUp
 from mesh.replication.frontier import LogSummary
 from mesh.replication.messages import Announce, Buckets, Digest, FrontierPart, Hello, Missing, TransferPlan
 from mesh.replication.progress import PLAN_TIMEOUT_S, EntryDeficit, InboundTransfer, IncompleteLog
-from tests.one_node import OneNode, at, holding, run_of, written
-from tests.unit.mesh.replication.helpers import BAR, COURIER, TILL, VENUE
+from tests.support.replication.node_driver import OneNode, at, holding, run_of, written
+from tests.support.replication.sample_logs import BAR, COURIER, TILL, VENUE
 
 LOG = written(BAR, 10)
 SHORT = written(BAR, 3, number=1)

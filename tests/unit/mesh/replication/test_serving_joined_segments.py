@@ -5,7 +5,7 @@ from mesh.core.entry import NO_PREV, Position
 from mesh.core.kinds import Kind, Role
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.store import BatchStore, Durability
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 DETACHED = 1
 

@@ -9,10 +9,10 @@ from mesh.ports import Chunk
 from mesh.replication.digest_exchange import SLOW_COMPARE_PAUSE_S, DigestExchange
 from mesh.replication.fetch_scheduler import SLOW_WANT_RETRY_S, FetchScheduler
 from mesh.replication.messages import BatchMessage, Want
-from tests.factory import LogWriter, Venue
-from tests.harness import Puppet, World
-from tests.pieces import is_in_flight
-from tests.system.processes import aborts
+from tests.support.factory import LogWriter, Venue
+from tests.support.processes.nodes import aborts
+from tests.support.replication.batches import is_in_flight
+from tests.support.replication.network import Puppet, World
 
 HEAD = Position(9, bytes(32))
 

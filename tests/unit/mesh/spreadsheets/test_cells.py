@@ -12,7 +12,7 @@ from mesh.spreadsheets.prices import BadPrices, read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
 from mesh.spreadsheets.workbook import read_workbook
-from tests.workbooks import ods_with_rows, with_rows
+from tests.support.workbooks import ods_with_rows, with_rows
 
 
 def prices(data, code="EUR"):

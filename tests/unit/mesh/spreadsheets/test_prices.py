@@ -20,7 +20,7 @@ from mesh.spreadsheets.prices import BadPrices, read_prices
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vat import net_amount, net_amounts
 from reader.orders.pricing import parse_order
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 EUR = Currency("EUR", 2)
 VENUE = Venue()

@@ -12,7 +12,7 @@ from mesh.spreadsheets.devices import read_device_list
 from mesh.spreadsheets.prices import BadPrices, PriceRow, read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
-from tests.workbooks import DIRECTORY, altered, parts_of, with_rows, workbook, zipped
+from tests.support.workbooks import DIRECTORY, altered, parts_of, with_rows, workbook, zipped
 
 EUR = Currency("EUR", 2)
 PRICES = [

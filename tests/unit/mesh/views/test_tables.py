@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.tables import Tables
-from tests.saved_tables import SavedInMemory, save
+from tests.support.devices.saved_tables import SavedInMemory, save
 
 KEYS = [b"a", b"b", b"c"]
 STEPS = st.lists(st.tuples(st.sampled_from(["set", "edit", "pop", "begin", "end", "restart"]), st.sampled_from(KEYS)))

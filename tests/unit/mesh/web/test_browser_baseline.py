@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.programs import TREE
+from tests.support.paths import TREE
 
 TOO_NEW = {
     "js": {

@@ -7,7 +7,7 @@ from mesh.core.kinds import Role
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.web.metrics import METRICS_CONNECTIONS_MAX
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 
 class Port:

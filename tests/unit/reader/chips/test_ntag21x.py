@@ -12,7 +12,7 @@ from reader.chips.ntag21x import FAST_READ, PAGE_BYTES, PWD_AUTH, WRITE, Ntag21x
 from reader.chips.ntag_memory import NAK, PagedChip
 from reader.chips.profile import ChipLost, ChipRefused, SealKind, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
-from tests.unit.reader.chips.test_profile import CARD, Band
+from tests.support.hardware.chips import CARD, Band
 
 SMALL = [Chip.NTAG215, Chip.NTAG216]
 

@@ -12,7 +12,7 @@ from reader.chips.iso_dep import IsoDepChip, tap_commands
 from reader.chips.ntag424_memory import Ntag424
 from reader.chips.profile import ChipRefused
 from reader.chips.timing import Chip
-from tests.unit.reader.chips.test_profile import Band
+from tests.support.hardware.chips import Band
 
 APPLICATION, NDEF = "00a4040007d276000085010100", "00a4000c02e104"
 CAPABILITIES, PROPRIETARY = "00a4000c02e103", "00a4000c02e105"

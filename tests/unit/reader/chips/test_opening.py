@@ -25,8 +25,8 @@ from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost, NoReaderDevice
 from reader.chips.radio import LazyRadio, open_radio
 from reader.chips.timing import Chip
-from tests.serial_board import SPEEDS, SerialBoard
-from tests.unit.reader.chips.test_radio import Memory, find
+from tests.support.hardware.radio import Memory, find
+from tests.support.hardware.serial_board import SPEEDS, SerialBoard
 
 PATH = "tty:USB0:pn532"
 FIRST_BAUD = 115_200

@@ -3,68 +3,27 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
 from mesh.entries.packed_record import MAC_RECORD_BYTES, expand
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
-from reader.chips.emulator import ANSWERS_TO_SELECT, Applet, BlockLink, activate_chip
-from reader.chips.image import CardImage, blank_image
+from reader.chips.emulator import Applet
+from reader.chips.image import blank_image
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip
 from reader.chips.ntag_memory import NAK
-from reader.chips.profile import ChipIdentity, ChipLost, ChipProfile, ChipRefused, NoReaderDevice, WristbandContext
+from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, NoReaderDevice
 from reader.chips.radio import Radio
-from reader.chips.timing import FRAME_BYTES, FRAME_HEAD_BYTES, LAYOUTS, Chip
-from tests.pn532 import ACK, OnAntenna, Transport, frontend
+from reader.chips.timing import LAYOUTS, Chip
+from tests.support.hardware.pn532 import ACK, OnAntenna, Transport, frontend
+from tests.support.hardware.radio import CARD, Memory, find
 
-CARD = WristbandContext(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
 IN_COMMUNICATE_THRU = 0x42
 IN_LIST_PASSIVE_TARGET = b"\x4a"
 RF_CONFIGURATION_TIMINGS = b"\x32\x02"
 ISO_DEP_RECORD = bytes(range(1, SIGNED_RECORD_BYTES + 1))
 PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
-
-
-class Memory:
-    """A wristband image with an emulated chip that applies writes to it."""
-
-    def __init__(self, image: CardImage) -> None:
-        self.image = image
-
-    def on_antenna(self) -> OnAntenna:
-        """Newly activated."""
-        return OnAntenna(self.image.uid, *self._kind())
-
-    def _kind(self) -> tuple[int, Callable[[bytes], bytes | None]]:
-        chip, execute = self.image.chip, activate_chip(self.image)
-
-        def answer(command: bytes) -> bytes:
-            response = execute(command, self.image.memory)
-            self.image = self.image.programmed(response.offset, response.program)
-            return response.data
-
-        if chip in LAYOUTS:
-            return 0x00, answer
-        link = BlockLink(FRAME_BYTES[chip] - FRAME_HEAD_BYTES)
-
-        def framed(frame: bytes) -> bytes | None:
-            if frame[0] == 0xE0:
-                return ANSWERS_TO_SELECT[chip]
-            reply, command = link.receive(frame)
-            return reply if command is None else link.answer(answer(command))
-
-        return 0x20, framed
-
-
-def find(radio: Radio) -> ChipProfile:
-    found = radio.poll()
-    assert found is not None
-    chip = radio.activate(found)
-    chip.select()
-    chip.enter(CARD)
-    return chip
 
 
 @pytest.mark.parametrize("kind", Chip)

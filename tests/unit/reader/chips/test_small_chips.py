@@ -29,8 +29,8 @@ from mesh.limits import ALLOWANCE_TAPS_MAX
 from reader import card
 from reader.tap.events import TapNotice
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
-from tests.factory import NO_DOCUMENT, Venue, Wristband
+from tests.support.factory import NO_DOCUMENT, Venue, Wristband
+from tests.support.register.checkout import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
 
 VENUE = Venue("Small chips")
 BAR = VENUE.device("bar", Role.READER, Role.TILL)

@@ -8,29 +8,11 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.view import WristbandsView
 from reader.display import lines
 from reader.display.panels import transient_panel
-from reader.tap.events import Red
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import EUR, Chip, Counter, World, reds
-
-
-def copied(world: World) -> Chip:
-    """EUR 20.00; its owner paid 1.00 at bar A, and the copy 2.00 and 4.00 at bar B. The bars have met since."""
-    chip, partitioned = world.chip(2000), WristbandsView()
-    world.fold(world._bank_log, 0, partitioned)
-    copy, here, there = chip.clone(), world.counter("bar A"), world.counter("bar B", view=partitioned)
-    for counter, band, amount in ((here, chip, 100), (there, copy, 200), (there, copy, 400)):
-        counter.sale(amount)
-        counter.hold(band)
-    world.fold(there.log, 0)
-    return chip
-
-
-def refused(counter: Counter, chip: Chip) -> Red:
-    (red,) = reds(counter.hold(chip))
-    return red
+from tests.support.register.assistance import copied, refused
+from tests.support.register.checkout import EUR
 
 
 @pytest.mark.proves("C3")

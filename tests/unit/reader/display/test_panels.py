@@ -22,8 +22,8 @@ from reader.screen.terminal_view import draw
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, CommitEntry, Screen, Show
 from reader.tap.venue_views import NO_CURRENCY
-from tests.counter import EUR, Counter, World
-from tests.unit.tap_scenarios import ALL_NOTICES
+from tests.support.register.checkout import EUR, Counter, World
+from tests.support.register.tap_scenarios import ALL_NOTICES
 
 BAR = Abilities(frozenset({Role.READER}))
 ORDERS = order_choices(Abilities())

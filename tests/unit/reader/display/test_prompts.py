@@ -24,9 +24,21 @@ from reader.tap.events import TapNotice
 from reader.tap.machine import handle
 from reader.tap.phases import Armed, Idle
 from reader.tap.state import order_notice, waiting_notice
-from tests.counter import EUR, MAC_KEY, World, reds
-from tests.unit.reader.payments.test_refunds import BEER, CUP_BACK, CUPS_BACK, FRIES, refund_lines, ring, told
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, settled, tenders
+from tests.support.register.checkout import EUR, MAC_KEY, World, reds
+from tests.support.register.orders import (
+    BEER,
+    CARD,
+    CASH,
+    CUP_BACK,
+    CUPS_BACK,
+    FRIES,
+    WRISTBAND,
+    refund_lines,
+    ring,
+    settled,
+    tenders,
+    told,
+)
 
 BAR, TILL = frozenset({Role.READER}), frozenset({Role.TILL})
 VOUCHER = f"voucher {make_voucher_number(MAC_KEY, 100, 1)}"

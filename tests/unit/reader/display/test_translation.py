@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import ast
 import hashlib
-import json
 import re
 import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,10 +37,10 @@ from reader.tap.events import Amber, OrderSettled, TapNotice
 from reader.tap.phases import Idle
 from reader.tap.state import TapState
 from reader.tap.venue_views import NO_CURRENCY
-from tests.counter import EUR, Counter, World
-from tests.unit.mesh.views.register.test_day import HEADING, worked_example
-from tests.unit.reader.tap.test_phases import MODULES
-from tests.unit.tap_scenarios import ALL_NOTICES, SCENARIOS
+from tests.support.register.business_day import HEADING, worked_example
+from tests.support.register.checkout import EUR, Counter, World
+from tests.support.register.tap_scenarios import ALL_NOTICES, all_scenarios
+from tests.support.register.translations import GERMAN, foreign, german_texts
 from tools import texts as tool
 
 NAMES: Final = re.compile(
@@ -52,31 +50,14 @@ NAMES: Final = re.compile(
 """Names, and plain strings that the scenarios themselves supply."""
 
 
-GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SOLD: Final = Order(b"", 0, 0, 0, (OrderLine(LineKind.GOODS, 1, 1, 1650, 0, 0, None, 1650, None),))
 PART_PAID: Final = CheckoutOrder(
     b"", SOLD, payments=(OrderPayment(PaymentMethod.CASH, 500), OrderPayment(PaymentMethod.WRISTBAND, 500))
 )
 
 
-def pseudo_translate(template: str) -> str:
-    """Replace every letter outside placeholders, so that untranslated English stands out."""
-    return re.sub(r"(\{\w+\})|[A-Za-z]", lambda match: match[1] or "ж", template)
-
-
-@cache
-def foreign() -> translation.Translator:
-    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in tomllib.loads(translation.toml_template()))
-    return translation.parse_translation("\n".join(rows), "pseudo.toml")
-
-
 def english_left(text: str) -> str:
     return " ".join(re.findall("[A-Za-z]{2,}", NAMES.sub("", foreign().translate(text))))
-
-
-@cache
-def german_texts() -> translation.Translator:
-    return translation.load_translator("german.toml", GERMAN)
 
 
 def texts_of(panel: Panel) -> Iterator[str]:
@@ -160,7 +141,6 @@ def test_no_notice_stays_english_by_accident(operation):
 
 
 def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch):
-    assert MODULES, "each adds its scenarios when it is imported"
     counters: list[Counter] = []
     make = World.counter
 
@@ -169,7 +149,7 @@ def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch):
         return counters[-1]
 
     monkeypatch.setattr(World, "counter", counter)
-    for scenario in SCENARIOS:
+    for scenario in all_scenarios():
         world = World()
         scenario(world, world.counter("bar A"))
     wrong = {text: left for text in shown_by(counters) if (left := english_left(text))}

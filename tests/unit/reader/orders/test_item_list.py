@@ -13,7 +13,7 @@ from mesh.entries.catalogue import Product
 from mesh.entries.sale import DiscountReason
 from mesh.errors import LocalError
 from reader.orders.pricing import at_current_prices
-from tests.typed_orders import order, refund, sold
+from tests.support.register.typed_orders import order, refund, sold
 
 NAMES = (
     *("7 Up", "Helles 0,5 l", "Helles 0,3 l", "2 cl Rum", "Tip Top", "Baby Back", "Away", "Gift", "Amount", "Beer"),

@@ -10,7 +10,7 @@ from mesh.entries.catalogue import Product
 from mesh.entries.sale import LineKind, open_amount_line
 from mesh.errors import LocalError
 from mesh.views.lists.stock import stock_movements
-from tests.typed_orders import order, refund, sold
+from tests.support.register.typed_orders import order, refund, sold
 
 BEER = Product(1, "Beer", "", 650, 2000, staff_minor=400)
 BAR = Product(2, "Bar", "", 350, 2000, staff_minor=100, hours=((0, 60, 200),))

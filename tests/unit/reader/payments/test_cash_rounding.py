@@ -15,10 +15,9 @@ from reader.payments import cash
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.tap import events
-from tests.counter import EUR, Counter, greens, notices
-from tests.unit.reader.payments.test_refunds import refund_lines, shown, told
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, Counter, greens, notices
+from tests.support.register.orders import CARD, CASH, WRISTBAND, order, refund_lines, settled, shown, tenders, told
+from tests.support.register.tap_scenarios import balance, scenario
 
 
 def roundings(bar: Counter) -> list[int]:

@@ -10,58 +10,42 @@ from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine
+from mesh.entries.sale import LineKind
 from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_TENDERS_MAX
-from reader.display.lines import fields, format_line
-from reader.display.panel_parts import Choice, Panel
-from reader.display.panels import steady_panel, transient_panel
+from reader.display.lines import fields
+from reader.display.panel_parts import Choice
+from reader.display.panels import steady_panel
 from reader.orders.intent import next_basket
-from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.orders.order import OrderPayment
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund, splits_token
 from reader.tap import events
 from reader.tap.events import TapNotice
-from tests.counter import EUR, Counter, greens, notices, reds
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, settled, tenders
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.orders import (
+    BEER,
+    CARD,
+    CASH,
+    CUP,
+    CUP_BACK,
+    CUPS_BACK,
+    FRIES,
+    TIP,
+    WRISTBAND,
+    line,
+    refund_lines,
+    ring,
+    sale_of,
+    settled,
+    shown,
+    tenders,
+    told,
+)
+from tests.support.register.tap_scenarios import balance, scenario
 
 VOUCHER = PaymentMethod.VOUCHER
-
-
-def line(kind: LineKind, amount_minor: int) -> OrderLine:
-    return OrderLine(kind, 1, -1 if amount_minor < 0 else 1, abs(amount_minor), 0, 0, None, amount_minor, None)
-
-
-BEER, FRIES, TIP = line(LineKind.GOODS, 500), line(LineKind.GOODS, 300), line(LineKind.TIP, 100)
-CUP, CUP_BACK, CUPS_BACK = line(LineKind.CUP_OUT, 200), line(LineKind.CUP_BACK, -200), line(LineKind.CUP_BACK, -1200)
-
-
-def sale_of(lines: list[OrderLine], payments: list[tuple[PaymentMethod, int]]) -> CheckoutOrder:
-    paid = tuple(OrderPayment(kind, amount, bytes([index])) for index, (kind, amount) in enumerate(payments))
-    return CheckoutOrder(bytes(16), Order(bytes(32), 0, 0, 0, tuple(lines)), payments=paid)
-
-
-def ring(bar: Counter, *lines: OrderLine) -> list[events.Screen]:
-    bar.world.tap_ids += 1
-    order = replace(sale_of(list(lines), []), nonce=bar.world.tap_ids.to_bytes(16, "big"), summary="beer")
-    return bar.happens(events.Arm(next_basket(order)))
-
-
-def refund_lines(bar: Counter, *lines: OrderLine) -> list[events.Screen]:
-    assert bar.machine.last_sale is not None
-    return bar.happens(events.Arm(next_basket(plan_refund(bar.machine.last_sale, b"r" * 16, lines))))
-
-
-def told(screens: list[events.Screen]) -> str:
-    return " ".join(format_line(screen, EUR) for screen in screens)
-
-
-def shown(screen: events.Screen) -> Panel:
-    transient = transient_panel(screen, EUR)
-    assert transient is not None
-    return transient[0]
 
 
 @pytest.mark.parametrize(

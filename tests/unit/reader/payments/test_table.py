@@ -13,8 +13,8 @@ from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payment
 from reader.screen.command_parser import parse_command
 from reader.tap.events import CardCharged
 from reader.tap.phases import AwaitingTerminal
-from tests.counter import EUR, Counter
-from tests.unit.reader.tap.test_payment_flow import order, tenders
+from tests.support.register.checkout import EUR, Counter
+from tests.support.register.orders import order, tenders
 
 OFFERED = offered_payments(Abilities())
 

@@ -16,10 +16,9 @@ from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.events import TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
-from tests.counter import EUR, Counter, greens, notices, reds
-from tests.unit.reader.payments.test_refunds import told
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, Counter, greens, notices, reds
+from tests.support.register.orders import CARD, CASH, WRISTBAND, order, settled, told
+from tests.support.register.tap_scenarios import balance, scenario
 
 REFUND_THE_CARD = "The card was charged: refund it on the card terminal. Give back EUR 20.00 by card."
 

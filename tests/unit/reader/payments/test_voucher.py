@@ -18,10 +18,21 @@ from reader.payments.table import HANDLERS
 from reader.screen.command_parser import parse_command
 from reader.tap.events import CardCharged, RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
-from tests.counter import EUR, MAC_KEY, Counter, World, greens, notices
-from tests.unit.reader.payments.test_refunds import BEER, CUP, CUPS_BACK, TIP, ring
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, MAC_KEY, Counter, World, greens, notices
+from tests.support.register.orders import (
+    BEER,
+    CARD,
+    CASH,
+    CUP,
+    CUPS_BACK,
+    TIP,
+    WRISTBAND,
+    order,
+    ring,
+    settled,
+    tenders,
+)
+from tests.support.register.tap_scenarios import balance, scenario
 
 VOUCHER = PaymentMethod.VOUCHER
 KEY = b"k" * 16

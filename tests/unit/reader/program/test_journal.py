@@ -17,7 +17,7 @@ from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.payments.refunds import plan_refund
 from reader.program.journal import open_journal
 from reader.tap import checkout
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER, Role.TILL)

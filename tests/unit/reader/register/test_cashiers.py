@@ -9,7 +9,7 @@ from mesh.errors import LocalError, StorageError
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.state import CONSOLE, RegisterState, SignIns, read_register_state
-from tests.unit.reader.register.test_receipt_issuer import bar
+from tests.support.register.receipts import bar
 
 __all__ = ["bar"]
 

@@ -16,8 +16,8 @@ from mesh.shell.service.status import StatusReporter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.program.equipment import EquipmentOptions, open_equipment
 from reader.screen.command_parser import parse_command
-from tests.counter import EUR
-from tests.factory import Venue
+from tests.support.factory import Venue
+from tests.support.register.checkout import EUR
 
 HOUR, DAY = 3_600_000, 86_400_000
 PUBLISHED = 1_783_159_200_000

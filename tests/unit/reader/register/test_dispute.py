@@ -18,9 +18,9 @@ from reader.register.reissue import CannotReissue, parse_account_command
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
-from tests import cases
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.histories import clone_case
 
 
 class ClonedWristband:
@@ -38,7 +38,7 @@ class ClonedWristband:
         copy.sell(bar_b, 400)
         self.number = wristband_number(self.band.card)
         self.directory = self.desk.write_directory(directory / "desk")
-        hold(self.directory, self._document(cap_minor), self.till, bar_a, bar_b)
+        store_logs(self.directory, self._document(cap_minor), self.till, bar_a, bar_b)
 
     def _device(self, name: str) -> EnrolledDevice:
         return self.venue.device(name, Role.TILL, Role.READER)
@@ -63,9 +63,9 @@ def reimbursements(device: Device, band: Wristband) -> list[int]:
 
 @pytest.mark.parametrize(("action", "movable_minor"), [(CaseAction.CREDIT, 4000), (CaseAction.WRITE_OFF, 1000)])
 async def test_till_follows_a_managers_decision(tmp_path, action, movable_minor):
-    scene = cases.ClonedWristband()
+    scene = clone_case.ClonedWristband()
     scene.decide(action, scene.own)
-    hold(cases.VENUE.device("desk", Role.TILL).write_directory(tmp_path / "desk"), *scene.logs)
+    store_logs(clone_case.VENUE.device("desk", Role.TILL).write_directory(tmp_path / "desk"), *scene.logs)
     command, refusals = f"reissue {wristband_number(scene.band.card)}", []
     async with open_device(tmp_path / "desk") as device:
         for side in (1, 2):

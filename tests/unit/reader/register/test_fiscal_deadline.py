@@ -19,9 +19,9 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.views.config.automerge_document import FiscalCountry as Country
 from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
-from tests.factory import EnrolledDevice, Venue
-from tests.unit.gateway.fiscal.test_acknowledgements import FIELDS
-from tests.vectors.fiscal_marks import mark_about
+from tests.support.factory import EnrolledDevice, Venue
+from tests.support.fiscal.acknowledgements import mark_about
+from tests.support.fiscal.company import FIELDS
 
 HOUR = 3_600_000
 

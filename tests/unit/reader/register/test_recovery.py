@@ -24,8 +24,8 @@ from reader.register.commands import Register
 from reader.register.drawer import RegisterError, load_drawer
 from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.recovery import open_recovery
-from tests.factory import LogWriter, Venue
-from tests.register_log import cash, line
+from tests.support.factory import LogWriter, Venue
+from tests.support.register.money_log import cash, line
 
 EUR = Currency("EUR", 2)
 

@@ -18,7 +18,7 @@ from reader.orders.pricing import PricedOrder
 from reader.register.drawer import RegisterError
 from reader.register.own_sales import SaleHistory
 from reader.register.refund_selection import RefundRequest, build_refund, open_payments
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 WRISTBAND, CARD, CASH, VOUCHER, _ = PaymentMethod
 BEER = Product(1, "Beer", "", 455, 1900, staff_minor=301)

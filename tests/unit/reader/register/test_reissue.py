@@ -24,8 +24,8 @@ from reader.tap.events import Balance
 from reader.wristbands.amounts import amount_for
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband
 from reader.wristbands.statement import MiniStatement, mini_statement
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 
 class Scene:
@@ -48,7 +48,7 @@ class Scene:
     async def open_till(self, *logs: LogWriter, again: bool = False) -> AsyncIterator[Device]:
         if again:
             (self._directory / REPLICA_FILE).unlink()
-        hold(self._directory, self.bank, self.bar, self.surviving, *self.others, *logs)
+        store_logs(self._directory, self.bank, self.bar, self.surviving, *self.others, *logs)
         async with open_device(self._directory) as device:
             yield device
 

@@ -18,10 +18,10 @@ from reader.register.drawer import load_drawer
 from reader.register.escpos import PAPER_COLUMNS, encode_report
 from reader.register.print_queue import JOBS_MAX
 from reader.register.report_paper import report_paper_rows
-from tests.system.test_printer import FAULTS, READY, FakePrinter, never_reads
-from tests.unit.mesh.views.register.test_day import EUR, HEADING, worked_example
-from tests.unit.reader.display.test_translation import foreign, german_texts
-from tests.unit.reader.register.test_receipt_issuer import FRENCH, bar
+from tests.support.hardware.printer import FAULTS, READY, FakePrinter, never_reads
+from tests.support.register.business_day import EUR, HEADING, worked_example
+from tests.support.register.receipts import FRENCH, bar
+from tests.support.register.translations import foreign, german_texts
 
 __all__ = ["bar"]
 

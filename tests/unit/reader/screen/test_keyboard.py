@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.chromium import Chromium
-from tests.fingers import Fingers
-from tests.menu import products
-from tests.still_page import still_page
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.scripted_page import still_page
+from tests.support.browser.touch_screen import Fingers
+from tests.support.register.price_lists import products
 
 KEY_CODES = {"Enter": 13, "Tab": 9, " ": 32}
 

@@ -20,8 +20,8 @@ from reader.screen.live import LiveScreen
 from reader.screen.terminal_view import draw
 from reader.tap.events import Amber, CommitEntry, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
-from tests.counter import EUR, World, greens
-from tests.unit.tap_scenarios import ALL_NOTICES
+from tests.support.register.checkout import EUR, World, greens
+from tests.support.register.tap_scenarios import ALL_NOTICES
 
 READABLE: Final = 4.5
 """WCAG 2.2, 1.4.3: minimum text contrast."""

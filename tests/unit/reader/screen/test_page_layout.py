@@ -23,11 +23,11 @@ from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import RegisterInfo, encode_missed
 from reader.tap.phases import Idle
 from reader.tap.state import TapState
-from tests.chromium import Chromium
-from tests.fingers import TOUCH_GUARD_MS, Fingers
-from tests.measured import wrong
-from tests.menu import OFTEN, products
-from tests.still_page import EUR, StillPage, still_page
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.layout import wrong
+from tests.support.browser.scripted_page import EUR, StillPage, still_page
+from tests.support.browser.touch_screen import TOUCH_GUARD_MS, Fingers
+from tests.support.register.price_lists import OFTEN, products
 
 GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))

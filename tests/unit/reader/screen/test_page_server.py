@@ -19,8 +19,8 @@ from reader.screen import page_server
 from reader.screen.live import LiveScreen
 from reader.screen.page_protocol import PageProtocolError, StatePainted, TransitTimer, parse_page_message
 from reader.screen.touch_queue import TouchQueue
-from tests.browser import Socket, ask
-from tests.counter import EUR, Counter, World
+from tests.support.network.http_clients import Socket, ask
+from tests.support.register.checkout import EUR, Counter, World
 
 BAR = Abilities(frozenset({Role.READER}))
 

@@ -20,7 +20,7 @@ from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import OutcomeQuery, PageCommand, PageProtocolError, parse_page_message
 from reader.screen.touch_queue import TOUCHES_WAITING_MAX, TouchQueue
 from reader.tap import events
-from tests.counter import EUR
+from tests.support.register.checkout import EUR
 
 ANNA, BEN = "0/anna", "1/ben"
 FIRST, SECOND = b"1" * 8, b"2" * 8

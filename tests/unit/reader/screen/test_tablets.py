@@ -16,9 +16,9 @@ from reader.screen.live import LiveScreen
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.tablets import CERTIFICATE_FILE, TabletEndpoint, open_tablets
 from reader.screen.touch_queue import TouchQueue
-from tests.chromium import Chromium
-from tests.counter import EUR, World
-from tests.fingers import Fingers
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.register.checkout import EUR, World
 
 HERE = Endpoint("127.0.0.1", 0)
 

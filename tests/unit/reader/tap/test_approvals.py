@@ -19,10 +19,10 @@ from mesh.views.wristbands.number import wristband_number
 from reader.tap.events import TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import CAP_MINOR, greens, notices, reds
-from tests.factory import LogWriter
-from tests.ledger_stores import PostgresLedgers
-from tests.partitioned import Gateway, Site
+from tests.support.factory import LogWriter
+from tests.support.register.checkout import CAP_MINOR, greens, notices, reds
+from tests.support.register.partitions import Gateway, Site
+from tests.support.settlement.stores import PostgresLedgers
 
 BALANCE_MINOR = 50_000
 CEILING_MINOR = 3 * CAP_MINOR

@@ -12,8 +12,8 @@ from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.terms import VenueTerms
-from tests.counter import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
-from tests.unit.tap_scenarios import balance, declined, scenario
+from tests.support.register.checkout import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
+from tests.support.register.tap_scenarios import balance, declined, scenario
 
 # --- The plain tap ----------------------------------------------------------------------------------------------
 

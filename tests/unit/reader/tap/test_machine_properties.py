@@ -14,7 +14,7 @@ from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent, handle, start
-from tests.counter import Chip, Counter, World, greens
+from tests.support.register.checkout import Chip, Counter, World, greens
 
 Action = tuple[str, int, int, int]
 EFFECTS: Final[list[type[events.Effect]]] = [

@@ -9,8 +9,8 @@ from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent
 from reader.tap.phases import Idle
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries
-from tests.counter import greens, notices
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import greens, notices
+from tests.support.register.tap_scenarios import balance, scenario
 
 
 @pytest.mark.proves("S1.17", "B5")

@@ -6,45 +6,20 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.views.register.voucher_number import make_voucher_number
 from reader.display.lines import format_line
-from reader.orders.intent import next_basket
-from reader.orders.order import CheckoutOrder
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.tap import events
 from reader.tap.events import TapNotice
 from reader.tap.machine import DECLINED_ORDER_TIMEOUT_S, ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Unfinished
-from tests.counter import EUR, MAC_KEY, Chip, Counter, greens, notices, reds
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, MAC_KEY, Chip, Counter, greens, notices, reds
+from tests.support.register.orders import CARD, CASH, WRISTBAND, order, settled, tenders
+from tests.support.register.tap_scenarios import balance, scenario
 
-CASH, CARD, WRISTBAND = PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND
 PAYMENTS = (Pay(CASH), Pay(CARD), Pay(WRISTBAND), Pay(PaymentMethod.VOUCHER))
-
-
-def tenders(bar: Counter) -> list[list[tuple[PaymentMethod, int]]]:
-    """Return the (method, amount) payments of each sale, after checking that they cover its lines."""
-    for sale in bar.sales:
-        assert sum(item.gross_minor for item in sale.order.lines) == sum(item.amount_minor for item in sale.tenders)
-    return [[(item.kind, item.amount_minor) for item in sale.tenders] for sale in bar.sales]
-
-
-def settled(screens: list[events.Screen]) -> list[events.OrderSettled]:
-    return [screen for screen in screens if isinstance(screen, events.OrderSettled)]
-
-
-def order(bar: Counter, *amounts: int) -> list[events.Screen]:
-    """Enter an order with these line amounts. A negative amount is a returned cup."""
-    bar.world.tap_ids += 1
-    kinds = [LineKind.GOODS if amount >= 0 else LineKind.CUP_BACK for amount in amounts]
-    lines = [OrderLine(kind, 1, 1, item, 0, 0, 2000, item, item) for kind, item in zip(kinds, amounts, strict=True)]
-    checkout = CheckoutOrder(
-        bar.world.tap_ids.to_bytes(16, "big"), Order(bytes(32), 0, 0, 0, tuple(lines)), summary="a beer"
-    )
-    return bar.happens(events.Arm(next_basket(checkout)))
 
 
 @pytest.mark.proves("S3.3")

@@ -8,9 +8,9 @@ from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.events import TapNotice
 from reader.tap.phases import AwaitingTerminal, ConfirmingCharge
-from tests.counter import EUR, greens, notices
-from tests.unit.reader.tap.test_payment_flow import CARD, CASH, WRISTBAND, order, settled, tenders
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, greens, notices
+from tests.support.register.orders import CARD, CASH, WRISTBAND, order, settled, tenders
+from tests.support.register.tap_scenarios import balance, scenario
 
 
 @scenario

@@ -3,38 +3,13 @@
 from __future__ import annotations
 
 from reader.tap.phases import TRANSITIONS
-from tests.counter import World
-from tests.unit.reader.payments import test_cash_rounding, test_refunds, test_top_ups, test_voucher
-from tests.unit.reader.tap import (
-    test_machine,
-    test_machine_restarts,
-    test_payment_flow,
-    test_payment_flow_recovery,
-    test_staff_actions,
-    test_torn_credits,
-)
-from tests.unit.reader.wristbands import test_lifecycle
-from tests.unit.tap_scenarios import SCENARIOS
-
-MODULES = (
-    test_lifecycle,
-    test_staff_actions,
-    test_machine,
-    test_machine_restarts,
-    test_payment_flow,
-    test_payment_flow_recovery,
-    test_cash_rounding,
-    test_refunds,
-    test_top_ups,
-    test_voucher,
-    test_torn_credits,
-)
-"""Each adds its scenarios when it is imported."""
+from tests.support.register.checkout import World
+from tests.support.register.tap_scenarios import all_scenarios
 
 
 def test_the_scenarios_walk_every_edge_of_the_table_and_no_other() -> None:
     walked: set[tuple[type, type, type]] = set()
-    for one in SCENARIOS:
+    for one in all_scenarios():
         world = World()
         bar = world.counter("bar A")
         one(world, bar)

@@ -13,8 +13,8 @@ from reader.tap.events import Cancel, NotServed, OrderTimedOut, Screen, Served, 
 from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, ConfirmingServed, Idle, Unfinished
 from reader.wristbands.offline_limits import SettlementStatus
-from tests.counter import EUR, Counter, greens, notices
-from tests.unit.tap_scenarios import balance, scenario
+from tests.support.register.checkout import EUR, Counter, greens, notices
+from tests.support.register.tap_scenarios import balance, scenario
 
 
 def render(screens: list[Screen]) -> str:

@@ -9,8 +9,8 @@ from reader.display.lines import format_line
 from reader.tap.events import TapNotice
 from reader.tap.phases import Idle
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import EUR, greens, notices, reds
-from tests.unit.tap_scenarios import balance, declined, scenario
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.tap_scenarios import balance, declined, scenario
 
 
 def reissue(world, bar, chip, amount_minor):

@@ -8,8 +8,8 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.wristband_record import RECORD_BYTES
-from tests.counter import CAP_MINOR, greens
-from tests.partitioned import Site
+from tests.support.register.checkout import CAP_MINOR, greens
+from tests.support.register.partitions import Site
 
 CEILING_MINOR = 3 * CAP_MINOR
 

@@ -20,8 +20,8 @@ from reader.tap.events import Screen, TapNotice
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
-from tests.counter import CAP_MINOR, Chip, Counter, greens, notices, reds
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.register.checkout import CAP_MINOR, Chip, Counter, greens, notices, reds
 
 CEILING_MINOR = 3 * CAP_MINOR
 

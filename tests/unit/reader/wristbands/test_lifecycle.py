@@ -16,8 +16,8 @@ from reader.display import balance_text
 from reader.tap.events import Balance, DropIntent, TapNotice
 from reader.tap.phases import Armed, Idle
 from reader.wristbands.authorisation import DeclineReason
-from tests.counter import EUR, greens, notices, reds
-from tests.unit.tap_scenarios import balance, declined, scenario
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.tap_scenarios import balance, declined, scenario
 
 
 @scenario

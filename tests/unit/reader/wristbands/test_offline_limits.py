@@ -20,8 +20,8 @@ from reader.tap.phases import Armed, Idle
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
-from tests.counter import CAP_MINOR, Chip, Counter, World, greens, notices, reds
-from tests.factory import LogWriter, Wristband
+from tests.support.factory import LogWriter, Wristband
+from tests.support.register.checkout import CAP_MINOR, Chip, Counter, World, greens, notices, reds
 
 MINUTE_US = 60_000_000
 

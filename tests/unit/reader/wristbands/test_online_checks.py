@@ -21,7 +21,7 @@ from mesh.limits import CHECKS_PER_LOG_MAX
 from mesh.replication.trust import TrustView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 
 class Office:

@@ -11,7 +11,7 @@ import pytest
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband
-from tests.counter import greens
+from tests.support.register.checkout import greens
 
 FIRST_TEARS = (34, 42, 60, 98)
 """Tear offsets of the first write: inside the record, at its end, and inside the signature."""

@@ -1,57 +1,23 @@
 """Only one process can write a ledger, and only a replicated commit counts. These tests use a real PostgreSQL."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing
 
 import pytest
 
 from gateway.settlement.database import WrongVenue
-from gateway.settlement.postgres.connection import Session, VenueDatabase
-from gateway.settlement.postgres.ledger import load_ledger
-from gateway.settlement.postgres.rows import PostgresRows
+from gateway.settlement.postgres.connection import Session
 from gateway.settlement.postgres.schema import create_ledger, has_ledger
-from gateway.settlement.postgres.transactions import Snapshot, WriterSession
 from gateway.settlement.rows import LedgerDamaged, LedgerUnavailable
-from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement_api import OfferedBatch
-from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from tests.factory import LogWriter, Venue, Wristband
-from tests.programs import eventually
-from tests.system.postgres import postgres
+from tests.support.processes.programs import eventually
+from tests.support.settlement.database import Database, database, upload
+from tests.support.settlement.postgres import postgres
 
-VENUE = Venue("Fencing")
+__all__ = ["database"]  # Fixtures.
+
+
 WAITING_COMMITS = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-
-
-def upload(number):
-    """Return the two entries of a new till."""
-    till = LogWriter(VENUE.device(f"till {number}", Role.TILL))
-    Wristband(VENUE, number).issue(till, 2000)
-    return [OfferedBatch(*run) for run in till.runs()]
-
-
-class Database(ExitStack):
-    def __init__(self, address):
-        super().__init__()
-        self.database, self._writers = VenueDatabase(address, VENUE.root.venue_id), 0
-        self.admin = self.enter_context(closing(Session(self.database)))
-
-    def writer(self):
-        create_ledger(self.admin)
-        self._writers += 1
-        self.session = self.enter_context(closing(WriterSession(self.database, f"writer {self._writers}")))
-        self.session.claim()
-        return load_ledger(self.session, VENUE.root)
-
-    def snapshot(self):
-        return VenueLedger(PostgresRows(self.enter_context(closing(Snapshot(self.database)))), VENUE.root)
-
-
-@pytest.fixture
-def database(database_address):
-    with Database(database_address) as opened:
-        yield opened
 
 
 def test_deposed_writer_stores_nothing(database):

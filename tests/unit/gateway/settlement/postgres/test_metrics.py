@@ -11,8 +11,8 @@ import pytest
 
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.metrics import REPLICAS, ReplicationCollector
-from tests.programs import eventually
-from tests.system.postgres import postgres, server_programs
+from tests.support.processes.programs import eventually
+from tests.support.settlement.postgres import postgres, server_programs
 
 start = partial(subprocess.Popen, start_new_session=True)
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.settlement.postgres.store import PostgresStore
 from mesh.errors import TapmeshError
-from tests.unit.gateway.settlement.postgres.test_fencing import VENUE, Database, upload
+from tests.support.settlement.database import VENUE, Database, upload
 
 SERVICE = SimpleNamespace(name="Settlement", serial=1)
 

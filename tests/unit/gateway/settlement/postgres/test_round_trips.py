@@ -12,9 +12,11 @@ from gateway.settlement.service import check_signatures
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.views.wristbands.cases import find_cases
-from tests.factory import LogWriter, Wristband
-from tests.ledger_stores import PostgresLedgers, SqliteLedgers
-from tests.property import test_books, test_stock
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.ledger import Evening as LedgerEvening
+from tests.support.histories.stock import Evening as StockEvening
+from tests.support.register.stock import offered
+from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
 
 WRISTBANDS = 90
 """More than any bound, so that a statement per wristband, abort or entry exceeds it."""
@@ -36,7 +38,7 @@ STATEMENTS_MAX = {
 }
 
 
-class BusyEvening(test_books.Evening):
+class BusyEvening(LedgerEvening):
     """Each wristband has a double spend, aborts, a void, a gap, a reimbursement and a reissue."""
 
     def __init__(self):
@@ -119,9 +121,9 @@ def test_every_operation_sends_a_bounded_number_of_statements(database_address, 
 
 
 def test_stock_of_all_products_is_read_together(database_address, counts):
-    evening = test_stock.Evening(0)
+    evening = StockEvening(0)
     with PostgresLedgers(database_address).new(evening.venue.root) as ledger:
-        ledger.accept(test_stock.offered(evening.logs))
+        ledger.accept(offered(evening.logs))
         with counts.of("stock"):
             assert len(ledger.stock()) > STATEMENTS_MAX["stock"]
     assert counts["stock"] <= STATEMENTS_MAX["stock"]

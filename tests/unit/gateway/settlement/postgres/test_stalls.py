@@ -13,9 +13,9 @@ from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.store import PostgresStore
 from gateway.settlement.postgres.transactions import Snapshot
 from gateway.settlement.rows import LedgerUnavailable
-from tests.programs import eventually
-from tests.system.postgres import postgres
-from tests.unit.gateway.settlement.postgres.test_fencing import VENUE, Database, database, upload
+from tests.support.processes.programs import eventually
+from tests.support.settlement.database import VENUE, Database, database, upload
+from tests.support.settlement.postgres import postgres
 
 __all__ = ["database"]
 SLOW = "SELECT pg_sleep(%s) FROM {schema}.store"

@@ -18,10 +18,10 @@ from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system import load_progress
 from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Output
-from tests.checkpointed import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
-from tests.factory import LogWriter, Wristband
-from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE
+from tests.support.devices.checkpoints import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import BARS, TILL, VENUE
+from tests.support.replication.network import runs_of
 
 
 class Bar:

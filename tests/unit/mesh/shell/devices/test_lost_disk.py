@@ -15,7 +15,7 @@ from mesh.views.monitoring.lost_devices import (
     WitnessedGap,
 )
 from mesh.views.wristbands.gaps import Gap
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 pytestmark = pytest.mark.proves("B6")
 VENUE = Venue("History")

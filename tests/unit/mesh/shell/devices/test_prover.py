@@ -6,20 +6,11 @@ import trio
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.notices import DoubleSpendDetected
-from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore
 from mesh.views.wristbands.evidence import verify_proof
 from mesh.views.wristbands.standing import WristbandStatus
-from tests.factory import LogWriter, Venue, Wristband
-from tests.ondisk.make import put
-
-
-def hold(directory, *logs):
-    """Put whole logs into a device's replica, as its network would."""
-    store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
-    with store.transaction():
-        for log in logs:
-            put(store, log, 0, log.head_seq)
-    store.close()
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Venue, Wristband
 
 
 async def next_double_spend(notices):
@@ -50,7 +41,7 @@ class Scene:
 
     def replicate(self, parent, *other_logs):
         directory = self.venue.device("bar D", Role.READER).write_directory(parent / "bar-d")
-        hold(directory, self.till, self.bar_a, *other_logs, self.bar_c)
+        store_logs(directory, self.till, self.bar_a, *other_logs, self.bar_c)
         return directory
 
 

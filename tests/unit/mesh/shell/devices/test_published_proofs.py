@@ -14,10 +14,10 @@ from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import open_device
 from mesh.views.wristbands.evidence import make_proof, verify_proof
 from mesh.views.wristbands.published_proofs import PublishedProofsView
-from tests.checkpointed import GATEWAY, OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
-from tests.factory import LogWriter, Wristband
-from tests.harness import runs_of
-from tests.property.card_evenings import BARS, TILL, VENUE
+from tests.support.devices.checkpoints import GATEWAY, OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.wristbands import BARS, TILL, VENUE
+from tests.support.replication.network import runs_of
 
 
 def double_spends(count):

@@ -13,7 +13,7 @@ from mesh.core.signing import Domain
 from mesh.shell.identity.keys import KeysDoNotMatch, NotEnrolled, create_key_file, load_identity, load_signer
 from mesh.shell.office.authority import create_authority
 from mesh.shell.system.files import AlreadyExists, CannotRead, KeyFileExposed, read_file, write_new_file
-from tests.venue import enrol
+from tests.support.devices.enrolment import enrol
 
 
 def test_new_key_is_private_and_signs_after_loading(tmp_path):

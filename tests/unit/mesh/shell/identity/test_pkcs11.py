@@ -18,7 +18,7 @@ from mesh.shell.identity.keys import TwoLogKeys, load_identity
 from mesh.shell.identity.pkcs11_uri import BadTokenUri, TokenUri, parse_token_uri
 from mesh.shell.office.authority import create_authority
 from mesh.shell.system.files import KeyFileExposed
-from tests.venue import enrol
+from tests.support.devices.enrolment import enrol
 
 TREE = Path(__file__).resolve().parents[5]
 MODULE = "module-path=/usr/lib/softhsm/libsofthsm2.so"

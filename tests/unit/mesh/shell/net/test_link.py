@@ -6,7 +6,7 @@ import trio.testing
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.net.link import Link
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 
 async def test_link_that_breaks_while_more_waits_to_be_sent_ends_alone(tmp_path):

@@ -16,7 +16,7 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.net.discovery import DiscoveryEvent, PeerFound
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.transport import BoundListeners
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 LINKS_MAX = 2 * LINKS_WANTED
 PATIENCE_S = 60.0

@@ -20,7 +20,7 @@ from mesh.shell.net.tls import (
 )
 from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
-from tests.venue import enrol
+from tests.support.devices.enrolment import enrol
 
 
 @pytest.fixture

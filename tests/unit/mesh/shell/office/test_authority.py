@@ -23,7 +23,7 @@ from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, 
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
-from tests.venue import enrol
+from tests.support.devices.enrolment import enrol
 
 COMMANDS = LazyGroup(
     name="tapmesh",

@@ -21,7 +21,7 @@ from mesh.shell.office.registry_recovery import confirm_moved, recover_from_mana
 from mesh.shell.office.revoke import AmbiguousDeviceName, CutoffPreset, retire, revoke
 from mesh.shell.office.venue import NotIssued, build_bootstrap, enrol
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
-from tests.joining import NOON_S, READER, make_event
+from tests.support.devices.joining import NOON_S, READER, make_event
 
 
 class Event:

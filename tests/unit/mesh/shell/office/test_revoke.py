@@ -29,10 +29,10 @@ from mesh.shell.office.venue import NotIssued, build_bootstrap
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.files import write_new_file
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import runs_of
-from tests.office import write_office
-from tests.unit.mesh.shell.devices.test_prover import hold
+from tests.support.devices.office import write_office
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
 
 
 class Office:
@@ -48,7 +48,7 @@ class Office:
         band.issue(till_log, 5000)
         band.sell(self.bar_log, 650)
         band.sell(self.bar_log, 700)
-        hold(self.directory / MANAGER_DIRECTORY, self.bar_log, till_log)
+        store_logs(self.directory / MANAGER_DIRECTORY, self.bar_log, till_log)
 
     async def revoke(self, cutoff=None, name="bar"):
         return await revoke(self.directory, name, cutoff)
@@ -135,7 +135,7 @@ async def test_default_cutoff_excludes_a_fork_unless_a_branch_is_named(office):
 async def test_lowered_cutoff_drops_later_logs_and_raised_cutoff_keeps_earlier_ones(office):
     first, second = office.bar_log, LogWriter(office.bar, number=1, known=[office.bar_log])
     second.append(Kind.ABORT, b"")
-    hold(office.directory / MANAGER_DIRECTORY, second)
+    store_logs(office.directory / MANAGER_DIRECTORY, second)
     await office.revoke()
     lowered = await office.revoke([office.position(1)])
     assert lowered.statement.cut == {first.log_id: Position(1, first.ids[1])}

@@ -17,7 +17,7 @@ from mesh.shell.service import spool
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file, submit_bootstrap
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.views.config.automerge_document import ConfigEdit
-from tests.joining import READER, RecordedOutput, make_event
+from tests.support.devices.joining import READER, RecordedOutput, make_event
 
 
 async def enrolled(event, name):

@@ -8,8 +8,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.wristband_record import key_id
 from mesh.shell.devices.device import open_device
 from mesh.shell.service.confirmations import run_confirmations
-from tests.checkpointed import run_virtually, runtime
-from tests.factory import Venue
+from tests.support.devices.checkpoints import run_virtually, runtime
+from tests.support.factory import Venue
 
 VENUE = Venue()
 BAR, PEER, LAGGING, STOLEN = (VENUE.device(name, Role.READER) for name in ("bar", "peer", "lagging", "stolen"))

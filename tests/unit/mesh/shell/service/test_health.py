@@ -12,8 +12,8 @@ from mesh.entries.health import Fault, FaultCode
 from mesh.shell.devices.device import open_device
 from mesh.shell.service.health import BURST_MAX, REFILL_S, publish_health, watch_free_space
 from mesh.shell.service.heartbeats import HeartbeatWriter
-from tests.checkpointed import run_virtually, runtime
-from tests.factory import Venue
+from tests.support.devices.checkpoints import run_virtually, runtime
+from tests.support.factory import Venue
 
 GATE = Venue().device("gate", Role.GATEWAY)
 DOWN = Fault(FaultCode.BACKEND_DOWN, 0, "shop.example")

@@ -11,8 +11,8 @@ from mesh.entries.heartbeat import ContactType, UplinkState
 from mesh.replication.events import InSync, PeerReady
 from mesh.shell.devices.device import open_device
 from mesh.shell.service.heartbeats import HeartbeatWriter
-from tests.checkpointed import run_virtually, runtime
-from tests.factory import Venue
+from tests.support.devices.checkpoints import run_virtually, runtime
+from tests.support.factory import Venue
 
 VENUE = Venue()
 BAR, PEER = VENUE.device("bar A", Role.READER), VENUE.device("bar B", Role.READER)

@@ -24,7 +24,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service import status_socket
 from mesh.shell.service.status import StatusReporter, status_on_disk
 from mesh.shell.service.status_text import LINE_CHARS, format_status
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 LOOPBACK = Endpoint("127.0.0.1", 0)
 PATIENCE_S = 30

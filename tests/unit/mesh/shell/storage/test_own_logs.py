@@ -10,7 +10,7 @@ from mesh.errors import LocalError
 from mesh.shell.office.authority import create_authority
 from mesh.shell.storage.own_logs import LogWriter, OwnLogs
 from mesh.shell.storage.store import BatchStore, Durability
-from tests.venue import enrol
+from tests.support.devices.enrolment import enrol
 
 
 class Refused(LocalError):

@@ -17,8 +17,8 @@ from mesh.replication.events import Accepted, Attached, Relabel
 from mesh.replication.frontier import Frontier, Segment
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import APPLICATION_ID, SCHEMA_VERSION, StoreDamaged
-from tests.factory import LogWriter, Venue
-from tests.harness import Mote, Puppet, World, runs_of
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.network import MemoryHost, Puppet, World, runs_of
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)
@@ -186,7 +186,7 @@ def test_signatures_that_were_checked_are_not_checked_again(store):
 # -- Opening -------------------------------------------------------------------------------------------------------
 
 
-class StoringMote(Mote):
+class StoringHost(MemoryHost):
     """A node in memory that carries its effects out on disk as well."""
 
     disk: BatchStore
@@ -226,16 +226,16 @@ def test_frontier_with_forks_and_detached_segments_survives_reopening(order, tmp
     for _ in range(8):
         branch.append(KIND, b"other")
     path = tmp_path_factory.mktemp("store") / "replica.db"
-    mote = StoringMote(World(), VENUE.device("mote", Role.COURIER), "")
-    mote.disk = BatchStore(path, Durability.PROCESS)
+    host = StoringHost(World(), VENUE.device("host", Role.COURIER), "")
+    host.disk = BatchStore(path, Durability.PROCESS)
     for number, first, last in [(0, 0, 0), *order]:
-        Puppet(mote, BAR).send_run(runs_of((log, branch, other)[number], first, last)[0])
-        while mote.questions:
-            mote.answer()
-    mote.disk.close()
+        Puppet(host, BAR).send_run(runs_of((log, branch, other)[number], first, last)[0])
+        while host.questions:
+            host.answer()
+    host.disk.close()
     frontier = reopened(path)
-    assert frontier.digest() == mote.node.frontier.digest()
-    for log_id, state in mote.node.frontier.logs.items():
+    assert frontier.digest() == host.node.frontier.digest()
+    for log_id, state in host.node.frontier.logs.items():
         again = frontier.logs[log_id]
         assert again.summary() == state.summary()
         for loaded, live in zip(again.branches.values(), state.branches.values(), strict=True):

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from mesh.shell.system.output_queue import OutputQueue
-from tests.programs import PATIENCE_S
+from tests.support.processes.programs import PATIENCE_S
 
 
 @pytest.fixture

@@ -21,8 +21,8 @@ from mesh.replication.trust import TrustView
 from mesh.views.config.automerge_document import BadEdit, ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.config.causal_closure import ExclusionReason
 from mesh.views.config.document import RefusedChange, StrandedChange, VenueConfig, VenueConfigView
-from tests.unit.mesh.entries.test_automerge_change import content as change_content
-from tests.unit.mesh.entries.test_automerge_change import framed, signed, unsigned
+from tests.support.automerge_changes import content as change_content
+from tests.support.automerge_changes import framed, signed, unsigned
 
 MANAGER = frozenset({Role.MANAGER})
 LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16

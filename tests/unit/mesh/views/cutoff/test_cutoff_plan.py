@@ -17,7 +17,7 @@ from mesh.testing.virtual.authority import InMemorySigner
 from mesh.views.cutoff.history import DeviceHistory, LogHistory
 from mesh.views.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset, IncompleteHistory, plan_cutoff
 from mesh.views.cutoff.timeline import build_timeline
-from tests.factory import NOON_MS, LogWriter, Venue
+from tests.support.factory import NOON_MS, LogWriter, Venue
 
 VENUE = Venue()
 TILL = VENUE.device("till", Role.TILL)

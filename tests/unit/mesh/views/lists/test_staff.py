@@ -15,8 +15,8 @@ from mesh.shell.office.manager import open_manager
 from mesh.spreadsheets.staff import BadStaffList, read_staff
 from mesh.views.lists.numbering import stable_numbers
 from mesh.views.lists.staff import cashier_names
-from tests.factory import Venue
-from tests.office import write_office
+from tests.support.devices.office import write_office
+from tests.support.factory import Venue
 
 
 async def record(venue: Path, text: str) -> tuple[dict[str, int], dict[str, str]]:

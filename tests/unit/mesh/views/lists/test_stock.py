@@ -33,10 +33,10 @@ from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import BadStock, read_stock
 from mesh.views.device_views import DeviceViews
 from mesh.views.lists.stock import stock_levels_at
-from tests.factory import LogWriter, Venue
-from tests.memory_rows import MemoryRows
-from tests.office import write_office
-from tests.stocked import Office, Register, offered
+from tests.support.devices.office import write_office
+from tests.support.factory import LogWriter, Venue
+from tests.support.register.stock import Office, Register, offered
+from tests.support.settlement.memory_rows import MemoryRows
 
 VENUE = Venue()
 PRODUCTS = {"Beer": 1, "Fries": 2}

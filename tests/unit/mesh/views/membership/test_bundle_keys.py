@@ -15,7 +15,7 @@ from mesh.core.kinds import Role
 from mesh.core.revocation import RevocationStatement
 from mesh.replication.trust import TrustView
 from mesh.views.membership.bundle_keys import BundleKeysView
-from tests.factory import EnrolledDevice, Venue
+from tests.support.factory import EnrolledDevice, Venue
 
 MANAGER: Final = frozenset({Role.MANAGER})
 LOG, AUTHOR_SERIAL = b"L" * 16, 900

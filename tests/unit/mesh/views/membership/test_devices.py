@@ -10,7 +10,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.entries.wristband_record import key_id
 from mesh.views.membership.devices import DevicesView
-from tests.factory import Venue
+from tests.support.factory import Venue
 
 VENUE: Final = Venue("Devices")
 OFFICE: Final = VENUE.device("office", Role.MANAGER)

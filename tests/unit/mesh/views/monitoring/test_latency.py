@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
@@ -26,7 +24,8 @@ from mesh.entries.table import body_fields
 from mesh.errors import PeerError
 from mesh.limits import LATENCY_TAPS_MAX, LATENCY_US_MAX
 from mesh.views.monitoring.latency import LatencyView
-from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.devices.latency import everything, fold, told
+from tests.support.factory import LogWriter, Venue
 
 DURATIONS_US = st.integers(1, LATENCY_US_MAX)
 TAPS = st.lists(DURATIONS_US, min_size=1, max_size=40)
@@ -35,24 +34,6 @@ TAPS = st.lists(DURATIONS_US, min_size=1, max_size=40)
 def tap(total_us: int, number: int = 0, **more_us: int) -> TapTimes:
     others: dict[int, int] = {Measure[name]: us for name, us in more_us.items()}
     return TapTimes(number.to_bytes(16, "big"), {Measure.TOTAL: total_us, **others})
-
-
-def everything(_log_id: bytes, _seq: int, _entry_id: bytes) -> bool:
-    return True
-
-
-def told(view: LatencyView, device: EnrolledDevice, bodies: Iterable[bytes], *, number: int = 0) -> LogWriter:
-    log = LogWriter(device, Lane.TELEMETRY, number=number)
-    for body in bodies:
-        log.append(Kind.LATENCY, body)
-    fold(view, log)
-    return log
-
-
-def fold(view: LatencyView, log: LogWriter, first: int = 0, last: int | None = None) -> None:
-    entries = log.entries[first:last]
-    if entries:
-        view.fold(validate_batch(log.log_id, entries), parse_genesis(log.entries[0], log.device.venue.root))
 
 
 @given(TAPS)

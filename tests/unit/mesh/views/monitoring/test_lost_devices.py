@@ -19,7 +19,7 @@ from mesh.views.monitoring.lost_devices import (
 )
 from mesh.views.wristbands.gaps import BLANK_WRISTBAND, Gap, KnownRecord, balance_last_seen, gap_ending_at, known_record
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband, seal
+from tests.support.factory import LogWriter, Venue, Wristband, seal
 
 pytestmark = pytest.mark.proves("B6")
 VENUE = Venue("Lost disks")

@@ -8,7 +8,7 @@ from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.supplement import Supplement
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, Subtotal, sum_money_at_risk
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 BAR = Venue().device("bar", Role.READER)
 COUNT = TillBody(TillAction.CLOSE, 0, 9000, closing=ClosingTotals(1, 0, 0, 9000, 0, 0)).encode()

@@ -8,7 +8,7 @@ from itertools import permutations
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
-from tests.factory import NOON_MS, LogWriter, Venue
+from tests.support.factory import NOON_MS, LogWriter, Venue
 
 VENUE = Venue()
 BAR, OTHER = VENUE.device("Bar A", Role.READER), VENUE.device("Bar B", Role.READER, Role.TILL)

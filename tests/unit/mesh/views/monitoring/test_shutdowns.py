@@ -13,7 +13,7 @@ from mesh.entries.end import EndBody, UnfinishedTap, decode_end, end_bodies
 from mesh.errors import PeerError
 from mesh.limits import OPEN_INTENTS_MAX, UNFINISHED_PER_END_MAX
 from mesh.views.device_views import DeviceViews
-from tests.factory import LogWriter, Venue
+from tests.support.factory import LogWriter, Venue
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)

@@ -4,7 +4,20 @@ import pytest
 
 from mesh.entries.clocks import LEDGER
 from mesh.entries.heartbeat import ContactType, PastContact, UplinkState
-from tests.presence_site import GATE, HOUR_S, PHONE, SERVICE, TO_1970_S, A, B, C, Site, party, serial, status
+from tests.support.devices.telemetry import (
+    GATE,
+    HOUR_S,
+    PHONE,
+    SERVICE,
+    TO_1970_S,
+    A,
+    B,
+    C,
+    Site,
+    party,
+    serial,
+    status,
+)
 
 UP = UplinkState(None, 0)
 ERRORS_S = [TO_1970_S, -3 * HOUR_S, -60, 3 * HOUR_S]

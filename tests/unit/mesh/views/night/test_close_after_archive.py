@@ -1,7 +1,7 @@
 """A reader that has moved on by itself closes no night that has yet to begin."""
 
 from mesh.entries.night_mark import NightEvent
-from tests.night_event import Bar, Event
+from tests.support.night.event import Bar, Event
 
 
 def archived_event():

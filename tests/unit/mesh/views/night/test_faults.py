@@ -12,7 +12,7 @@ from mesh.views.night.faults import LocalState, fault_problems
 from mesh.views.night.presence import presence_section
 from mesh.views.night.report import Severity
 from mesh.views.night.wording import Wording
-from tests.presence_site import EUR, GATE, HOUR_S, VENUE, A, Site, at, status
+from tests.support.devices.telemetry import EUR, GATE, HOUR_S, VENUE, A, Site, at, status
 
 LETTERS = Fault(FaultCode.DEAD_LETTERS, 2, "shop.example")
 NOTHING_LOCAL = LocalState()

@@ -2,7 +2,7 @@
 
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.nights import find_nights
-from tests.night_event import Bar, Event, ReleasedBar
+from tests.support.night.event import Bar, Event, ReleasedBar
 
 
 def is_complete(event, bar, *, seen_in):

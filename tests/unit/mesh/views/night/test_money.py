@@ -19,10 +19,10 @@ from mesh.views.night.report import Case, MoneyPlaces
 from mesh.views.register.voucher_number import make_voucher_number
 from mesh.views.sales.running_totals import RUN_ENTRIES
 from mesh.views.wristbands.number import wristband_number
-from tests.factory import LogWriter, Venue, Wristband
-from tests.held_logs import HeldLogs, acknowledgements
-from tests.night_reports import troubled_night
-from tests.register_log import RegisterLog, cash, line
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.night.logs import HeldLogs, acknowledgements
+from tests.support.night.reports import troubled_night
+from tests.support.register.money_log import RegisterLog, cash, line
 
 
 class Event:

@@ -14,7 +14,7 @@ from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType,
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.nights import find_nights
-from tests.night_event import Bar, Event
+from tests.support.night.event import Bar, Event
 
 
 @pytest.fixture

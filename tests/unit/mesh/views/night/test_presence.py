@@ -9,8 +9,7 @@ from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, UplinkSt
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.views.night.presence import presence_section
 from mesh.views.night.report import Contact, Courier, Link, Severity
-from tests.factory import LogWriter
-from tests.presence_site import (
+from tests.support.devices.telemetry import (
     GATE,
     HOUR_S,
     PHONE,
@@ -26,6 +25,7 @@ from tests.presence_site import (
     serial,
     status,
 )
+from tests.support.factory import LogWriter
 
 
 def test_idle_bar_is_active_until_its_own_promise_is_overdue():

@@ -11,8 +11,21 @@ from mesh.views.config.automerge_document import ConfigEdit, make_change
 from mesh.views.night.assemble import night_report
 from mesh.views.night.report import Severity
 from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
-from tests.closing_night import ClosingNight
-from tests.presence_site import GATE, HOUR_S, SERVICE, SPARE_GATE, VENUE, A, B, Site, at, lost, serial, status
+from tests.support.devices.telemetry import (
+    GATE,
+    HOUR_S,
+    SERVICE,
+    SPARE_GATE,
+    VENUE,
+    A,
+    B,
+    Site,
+    at,
+    lost,
+    serial,
+    status,
+)
+from tests.support.night.closing import ClosingNight
 
 UP = UplinkState(None, 0)
 

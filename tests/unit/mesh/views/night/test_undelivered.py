@@ -20,9 +20,9 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.monitoring.urgent_updates import UpdateType
 from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.undelivered import find_undelivered, locate_devices
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import runs_of
-from tests.saved_tables import save
+from tests.support.devices.saved_tables import save
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
 
 VENUE = Venue()
 OFFICE = VENUE.device("office", Role.MANAGER)

@@ -6,7 +6,7 @@ from mesh.core.kinds import Kind
 from mesh.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.entries.night_mark import SignOffType
 from mesh.views.night.inferred import inferred_nights
-from tests.night_event import Bar, Event, ReleasedBar
+from tests.support.night.event import Bar, Event, ReleasedBar
 
 
 @pytest.fixture

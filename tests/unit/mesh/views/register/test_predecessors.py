@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Role
 from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
-from tests.factory import LogWriter, Venue
-from tests.register_log import RegisterLog, cash, line
+from tests.support.factory import LogWriter, Venue
+from tests.support.register.money_log import RegisterLog, cash, line
 
 VENUE = Venue()
 

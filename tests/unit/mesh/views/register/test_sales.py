@@ -32,9 +32,9 @@ from mesh.views.register.vat import net_amounts
 from mesh.views.reports.journals import UnknownRegister
 from mesh.views.sales.allocation import allocate_tenders
 from mesh.views.sales.log_order import money_logs
-from tests.factory import LogWriter, Venue
-from tests.ondisk.make import put
-from tests.unit.mesh.views.register.test_day import worked_example
+from tests.support.devices.replicas import put
+from tests.support.factory import LogWriter, Venue
+from tests.support.register.business_day import worked_example
 
 EUR = Currency("EUR", 2)
 HOUR = "2031-07-04 14:00"

@@ -18,8 +18,8 @@ from mesh.views.register.day import BusinessDay, CashierTotal, add_entry, busine
 from mesh.views.register.sales import split_by_method
 from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
 from mesh.views.sales.journal import Journal, Shift, fields_of, post_shifts
-from tests.factory import Venue, Wristband
-from tests.register_log import RegisterLog, by_tap, cash, line
+from tests.support.factory import Venue, Wristband
+from tests.support.register.money_log import RegisterLog, by_tap, cash, line
 
 VENUE = Venue()
 HEADING = ReportHeading("Bar", str, lambda number: {1: "Anna", 2: "Ben"}.get(number, ""))

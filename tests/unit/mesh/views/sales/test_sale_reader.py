@@ -6,7 +6,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, decode_sale
 from mesh.views.sales.postings import sale_postings
 from mesh.views.sales.sale_reader import read_sale
-from tests.register_log import line
+from tests.support.register.money_log import line
 
 INTEGERS = (1, 23, 24, 80, 255, 256, 0x4000, 0x5040, 65_536, 0x50004000)
 """Every width, and values whose encoding resembles the end of a sale that one tap paid."""

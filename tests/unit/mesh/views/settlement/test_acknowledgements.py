@@ -6,8 +6,8 @@ from mesh.core.acknowledgement import decode_acknowledgement, encode_origin, pee
 from mesh.core.tables import Tables
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from tests.property.test_epochs import GATEWAY, OTHER, OWN, SERVICES, VENUE, batch, epoch, receipt, succession
-from tests.saved_tables import save
+from tests.support.devices.saved_tables import save
+from tests.support.settlement.epochs import GATEWAY, OTHER, OWN, SERVICES, VENUE, batch, epoch, receipt, succession
 
 SERVICE = SERVICES[0]
 

@@ -19,7 +19,7 @@ from mesh.views.wristbands.caps import (
     describe_cap_violation,
     first_exceeded_cap,
 )
-from tests.factory import LogWriter, Venue, Wristband, seal
+from tests.support.factory import LogWriter, Venue, Wristband, seal
 
 VENUE = Venue()
 TILL = VENUE.device("Till 3", Role.TILL, Role.READER)

@@ -15,7 +15,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Role
 from mesh.views.wristbands.corroboration import find_sole_witnesses, uncorroborated_taps
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue("Corroboration")
 TILL, BAR, OTHER, LIAR = (

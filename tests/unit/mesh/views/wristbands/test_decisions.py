@@ -14,8 +14,8 @@ from mesh.views.night.wording import Wording
 from mesh.views.wristbands.cases import NoProof, prove_case
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.resolution import CannotResolve, draft_decision
-from tests.cases import BARS, MANAGERS, TILL, VENUE, ClonedWristband
-from tests.factory import LogWriter, Wristband
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.clone_case import BARS, MANAGERS, TILL, VENUE, ClonedWristband
 
 UNBLOCK, CREDIT, WRITE_OFF = CaseAction.UNBLOCK, CaseAction.CREDIT, CaseAction.WRITE_OFF
 

@@ -24,8 +24,8 @@ from mesh.views.wristbands.other_hands import select_dispute
 from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.resolution import CannotResolve, draft_decision
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement
-from tests.cases import BARS, TILL, VENUE, ClonedWristband, Replica, uploads
-from tests.factory import LogWriter, Wristband, seal
+from tests.support.factory import LogWriter, Wristband, seal
+from tests.support.histories.clone_case import BARS, TILL, VENUE, ClonedWristband, Replica, uploads
 
 UNBLOCK, CREDIT, WRITE_OFF = CaseAction.UNBLOCK, CaseAction.CREDIT, CaseAction.WRITE_OFF
 SECOND_TILL = VENUE.device("Till B", *TILL.certificate.roles, *BARS[0].certificate.roles)

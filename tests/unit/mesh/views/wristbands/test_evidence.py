@@ -12,7 +12,7 @@ from mesh.entries.tap_validation import ValidTap, author_of, read_tap
 from mesh.errors import PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX, DOUBLE_SPEND_TAPS_MAX
 from mesh.views.wristbands.evidence import DoubleSpendProof, InvalidProof, SignedTap, is_tap, make_proof, verify_proof
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue("Evidence exactly")
 TILL = VENUE.device("till", Role.TILL)

@@ -32,8 +32,8 @@ from mesh.views.wristbands.evidence import make_proof, verify_proof
 from mesh.views.wristbands.standing import WristbandStatus
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, seal
-from tests.counter import MAC_KEY, World, greens
-from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.register.checkout import MAC_KEY, World, greens
 
 VENUE = Venue("Lying readers")
 TILL, BAR = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)

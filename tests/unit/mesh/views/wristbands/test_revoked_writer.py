@@ -27,8 +27,8 @@ from reader.wristbands.authorisation import (
 )
 from reader.wristbands.decline_text import GO_TO_TILL
 from reader.wristbands.terms import VenueTerms
-from tests.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
-from tests.harness import runs_of
+from tests.support.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
 
 VENUE = Venue("Revoked writer")
 BAR, STOLEN = VENUE.device("bar", Role.READER), VENUE.device("gone", Role.READER)

@@ -16,8 +16,8 @@ from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.view import WristbandsView
-from tests.factory import LogWriter, Venue, Wristband
-from tests.harness import runs_of
+from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
 
 VENUE = Venue("Wristbands")
 TILL = VENUE.device("till", Role.TILL)

@@ -1,0 +1,32 @@
+"""Starts a gateway process that delivers to a backend, and waits for its queue."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support.backends.example_receiver import Bar
+from tests.support.processes.commands import GATEWAY
+from tests.support.processes.nodes import LOOPBACK
+from tests.support.processes.programs import Program, run_ok
+
+
+def secret_of(device: Path) -> str:
+    return run_ok(GATEWAY, "secret", "--dir", device).strip()
+
+
+def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
+    named = [word for upstream in upstreams for word in ("--upstream", upstream)]
+    named += [] if peer is None else ["--peer", peer]
+    options = ("--dir", bar.directory, "--zone", "north", "--no-mdns", "--json", *LOOPBACK)
+    return Program(GATEWAY, "run", *options, *named)
+
+
+def until_delivered(program: Program) -> int:
+    """Wait for the queue to drain, and return the number of taps delivered."""
+    told = 0
+    while True:
+        line = program.until("told")
+        told += line["taps"]
+        program.type("status")
+        if program.until("status")["remaining"] == 0:
+            return told

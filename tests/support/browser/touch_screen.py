@@ -1,0 +1,50 @@
+"""A page object for the reader's touch screen."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from tests.support.browser.tab import Tab
+
+_FIND: Final = """[...document.querySelectorAll("button")].find((button) => button.offsetParent && !button.disabled
+  && [button.firstElementChild, button].some((label) => label?.textContent.trim() === WORDS))"""
+TOUCH_GUARD_MS: Final = 260
+"""The page ignores touches for about this long after its panel changes."""
+
+
+class Fingers:
+    def __init__(self, page: Tab) -> None:
+        self.page = page
+
+    def touch(self, *buttons: str) -> None:
+        """Touch the buttons with these labels in order, waiting until each is visible and enabled."""
+        for words in buttons:
+            self.page.touch_at(*self._find(words))
+
+    def choose(self, words: str) -> None:
+        """Touch a panel button after the guard interval."""
+        self._find(words)
+        self.page.run(f"new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS}))")
+        self.touch(words)
+
+    def _find(self, words: str) -> list[float]:
+        box = self.page.until(f"{_FIND.replace('WORDS', json.dumps(words))}.getBoundingClientRect().toJSON()")
+        return [box["x"] + box["width"] / 2, box["y"] + box["height"] / 2]
+
+    def type(self, digits: str) -> None:
+        """Enter digits on the keypad."""
+        for digit in digits:
+            self.page.touch(f".keypad [data-key='{digit}']")
+
+    def sees(self, light: str, word: str) -> None:
+        """Wait until the panel has this colour and headline."""
+        shown = "document.querySelector('.guest .word span').textContent.toUpperCase()"
+        self.page.until(f"document.querySelector('.faces').dataset.light === {light!r} && {shown} === {word!r}")
+
+    def reads(self, words: str) -> None:
+        """Wait until this text is visible."""
+        self.page.until(f"document.body.innerText.replaceAll('\\u00a0', ' ').includes({json.dumps(words)})")
+
+    def text(self, selector: str) -> Any:
+        return self.page.run(f"document.querySelector({selector!r}).textContent.replaceAll('\\u00a0', ' ')")

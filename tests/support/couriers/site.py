@@ -1,0 +1,163 @@
+"""A real office, devices that serve the phone page, and a phone that speaks the protocol of docs/spec/bundle.md."""
+
+import json
+import os
+import shutil
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier.load import LOAD_BYTES_MAX
+from mesh.courier.server import PhoneServer
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.revoke import revoke, rotate_bundle_key
+from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, enrol
+from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.views.config.automerge_document import ConfigFields
+from tests.support.network.http_clients import ask
+
+CASH_SALE = SaleBody(
+    1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(500),)), (Tender(PaymentMethod.CASH, 500, b""),)
+).encode()
+
+
+class Office:
+    """An event's directory. Its devices' directories are beside it, by name."""
+
+    def __init__(self, directory):
+        self.directory = directory
+
+    async def create(self, *devices):
+        await create_venue(
+            self.directory, "office", ConfigFields("Fair", "EUR", 2, ("main",), 5000, bytes(4), bytes(16))
+        )
+        for name in devices:
+            await self.enrol(name)
+        return self
+
+    def path(self, name):
+        return self.directory.parent / name
+
+    def copy(self):
+        return Office(shutil.copytree(self.directory, self.path("copy")))
+
+    async def enrol(self, name, role=Role.READER):
+        _, answer = await enrol(self.directory, make_device(self.path(name), name), frozenset({role}))
+        accept_response(self.path(name), answer)
+
+    async def revoke(self, name):
+        return (await revoke(self.directory, name, None)).device.serial
+
+    async def rotate(self, times=1):
+        for _ in range(times):
+            await rotate_bundle_key(self.directory)
+
+    async def update(self, name):
+        """Load this office's bootstrap bundle into a stopped device."""
+        import_bootstrap(load_identity(self.path(name)), await build_bootstrap(self.directory))
+
+    @asynccontextmanager
+    async def running(self, name, zone=None, *, confirms=False):
+        """Run a device, by default in a zone of its own."""
+        async with open_device(self.path(name), zone=zone or name) as device, trio.open_nursery() as nursery:
+            phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None), confirms=confirms)
+            (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+            await nursery.start(trio.serve_listeners, phones.handle_connection, [listener])
+            yield Place(listener.socket.getsockname()[1], device)
+            nursery.cancel_scope.cancel()
+
+
+@dataclass
+class Place:
+    port: int
+    device: Device | None = None
+
+    async def request(self, method, path, body=b""):
+        headers = {"host": "127.0.0.1", "content-length": str(len(body)), "connection": "close"}
+        return await ask(self.port, method, path, headers, body)
+
+    async def here(self):
+        return json.loads((await self.request("GET", "/here"))[1])
+
+    async def sell(self):
+        """Record a cash sale and return its log and seq."""
+        log_id = await self.device.open_lane(Lane.MONEY)
+        await self.device.append(Lane.MONEY, Kind.SALE, CASH_SALE)
+        return log_id, self.device.node.frontier.logs[log_id].height
+
+    def has(self, sale):
+        log = self.device.node.frontier.logs.get(sale[0])
+        return log is not None and (log.height or 0) >= sale[1]
+
+
+class ReleasedPhone:
+    """Behaves like the released page: it knows nothing of keys, and repeats while the device's state changes."""
+
+    def __init__(self, reorder=lambda names: None):
+        self.parcels, self.offers, self.refused, self.downloaded = {}, {}, {}, []
+        self._reorder = reorder
+
+    async def visit(self, *places):
+        """Visit each place. `downloaded` then lists the offers that the phone took at the last one."""
+        for place in places:
+            state, self.downloaded, plan = None, [], {}
+            while state != (state := (await place.here())["state"]) or self._has_more(plan):
+                plan = await self.exchange(place)
+
+    def _has_more(self, plan):
+        return False
+
+    async def exchange(self, place, **fields):
+        body = json.dumps({"phone": "00" * 8, "names": list(self.parcels), **fields}).encode()
+        plan, self.refused = json.loads((await place.request("POST", "/carry", body))[1]), {}
+        self._reorder(plan["want"])
+        for name in plan["want"]:
+            status, _ = await place.request("POST", f"/parcel/{name}", self.parcels[name])
+            if status != 204:
+                self.refused[name] = status
+        for offer in plan["take"]:
+            status, parcel = await place.request("GET", f"/parcel/{offer['name']}")
+            if status == 200:
+                self.parcels[offer["name"]], self.offers[offer["name"]] = parcel, offer
+                self.downloaded.append(offer)
+        for name in plan["drop"]:
+            del self.parcels[name]
+        return plan
+
+    def names_of(self, log_id):
+        return [name for name in self.parcels if name.startswith(log_id.hex())]
+
+
+class Phone(ReleasedPhone):
+    """Also carries the summary of each device, and may ask for a smaller budget."""
+
+    def __init__(self, reorder=lambda names: None, budget=LOAD_BYTES_MAX):
+        super().__init__(reorder)
+        self.budget, self.summaries = budget, {}
+
+    def _has_more(self, plan):
+        return plan.get("more", False)
+
+    async def exchange(self, place):
+        here = await place.here()
+        self.summaries.pop(here["place"], None)
+        listed = [{"id": one.id, "zone": one.zone, "place": name} for name, one in reversed(self.summaries.items())]
+        plan = await super().exchange(place, summaries=listed, budget=self.budget)
+        for name in (
+            name for offer in plan["take"] if offer["name"] in self.parcels for name in offer.get("replaces", ())
+        ):
+            self.parcels.pop(name, None)
+        for summary in self.summaries.values():
+            if summary.id in plan.get("want_summaries", ()):
+                await place.request("POST", f"/summary/{summary.id}", summary.text)
+        status, text = await place.request("GET", "/summary")
+        if status == 200:
+            self.summaries[here["place"]] = SimpleNamespace(id=os.urandom(16).hex(), zone=here["zone"], text=text)
+        return plan

@@ -1,0 +1,35 @@
+"""Writes a test venue to disk in the layout that `tapmesh venue` expects."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from mesh.core.kinds import Role
+from tests.support.factory import EnrolledDevice, Venue
+
+
+def write_office(venue: Venue, directory: Path, *devices: EnrolledDevice) -> EnrolledDevice:
+    """Write an authority whose registry contains `devices`, and a manager device. Return the manager."""
+    manager = venue.device("office", Role.MANAGER)
+    manager.write_directory(directory / "manager")
+    authority = directory / "authority"
+    (authority / "issued").mkdir(parents=True)
+    key = authority / "root.key"
+    key.touch(mode=0o600)
+    key.write_bytes(
+        venue._key.private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        )
+    )
+    _write_pem(authority / "root.pem", venue.root.der)
+    for device in (manager, *devices):
+        certificate = device.certificate
+        _write_pem(authority / "issued" / f"{certificate.serial:040x}.pem", certificate.der)
+    return manager
+
+
+def _write_pem(path: Path, der: bytes) -> None:
+    path.write_bytes(x509.load_der_x509_certificate(der).public_bytes(serialization.Encoding.PEM))

@@ -1,0 +1,59 @@
+"""A fake pyserial port with a PN532 board attached.
+
+The board ignores data at the wrong baud rate. It changes its rate on the host's ACK after SetSerialBaudRate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from tests.support.hardware.pn532 import ACK, Transport
+
+PREAMBLE = b"\x00\x00\xff"
+SET_SERIAL_BAUD_RATE = 0x10
+SPEEDS = (9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_288_000)
+
+
+@dataclass
+class SerialBoard:
+    """The part of `serial.Serial` that nfcpy uses. `speed` is the board's baud rate, and `baudrate` the host's."""
+
+    speed: int = 115_200
+    baudrate: int = 115_200
+    port: str = "/dev/ttyUSB0"
+    timeout: float = 0.0
+    is_open: bool = False
+    board: Transport = field(default_factory=Transport)
+    _next: int | None = None
+    _to_host: bytes = b""
+
+    def opened(self, port: str | None, baudrate: int, **options: object) -> SerialBoard:
+        """Replace the `serial.Serial` constructor."""
+        self.baudrate, self.is_open = baudrate, port is not None
+        return self
+
+    def write(self, data: bytes) -> None:
+        frame, self._to_host = bytes(data)[bytes(data).index(PREAMBLE) :], b""
+        if self.baudrate != self.speed:
+            return
+        if frame == ACK:
+            self.speed, self._next = self._next or self.speed, None
+            return
+        if frame[6] == SET_SERIAL_BAUD_RATE:
+            self._next = SPEEDS[frame[7]]
+        self.board.write(frame)
+        while self.board._answers:
+            self._to_host += self.board.read(0)
+
+    def read(self, count: int) -> bytes:
+        """Return the buffered bytes immediately, instead of waiting for a timeout."""
+        data, self._to_host = self._to_host[:count], self._to_host[count:]
+        return data
+
+    def close(self) -> None:
+        self.is_open = False
+
+    def __getattr__(self, name: str) -> Callable[[], None]:
+        """Make `flush` and similar methods no-ops."""
+        return lambda: None

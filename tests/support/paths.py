@@ -1,0 +1,8 @@
+"""The root of the source tree."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+TREE: Final = Path(__file__).resolve().parents[2]

@@ -1,0 +1,24 @@
+"""Entry points of the commands under test, as `tests.support.processes.programs` takes them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TAPMESH = "mesh.cli:main"
+CARD_TERMINAL = "reader.simulated_terminal:simulated_terminal"
+CATALOGUE = "mesh.commands.catalogue:catalogue"
+COURIER = "mesh.courier.cli:courier"
+DEVICE = "mesh.commands.device:device"
+DOCTOR = "mesh.commands.doctor:doctor"
+GATEWAY = "gateway.cli:gateway"
+JOIN = "mesh.commands.join:join"
+LOG = "mesh.commands.log:log"
+NODE = "mesh.commands.node:node"
+READER = "reader.cli:reader"
+SETTLEMENT = "gateway.settlement.cli:settlement"
+STAFF = "mesh.commands.staff:staff"
+STATUS = "mesh.commands.status:status"
+STOCK = "mesh.commands.stock:stock"
+VENUE = "mesh.commands.venue:venue"
+WRISTBAND = "reader.cli_wristband:wristband"
+STALL: Final = "reader.cli_stall:stall"

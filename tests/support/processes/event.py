@@ -1,0 +1,97 @@
+"""A small event run with real programs: what `make_event.py` records and `test_released_events.py` continues."""
+
+import json
+import subprocess
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.support.hardware.wristbands import until_gone
+from tests.support.paths import TREE
+from tests.support.processes.commands import CARD_TERMINAL, TAPMESH
+from tests.support.processes.deployment import LISTEN
+from tests.support.processes.programs import PATIENCE_S, Program, free_udp_port, run_ok
+
+
+class Event(ExitStack):
+    """The devices in `directory`, run by the version in `tree`. Leaving the `with` block kills every program."""
+
+    def __init__(self, directory, tree=TREE):
+        super().__init__()
+        self.directory, self.tree, self.nfc_port = directory, tree, free_udp_port()
+
+    def run(self, *arguments):
+        return run_ok(TAPMESH, *arguments, tree=self.tree)
+
+    def start(self, command, device, *options):
+        """Start a device's program, and return it with its `ready` event."""
+        arguments = (command, "run", "--dir", self.directory / device, "--json", *options)
+        program = self.enter_context(Program(TAPMESH, *arguments, tree=self.tree))
+        return program, program.until("ready")
+
+    def open(self, *backends):
+        """Start the settlement service, the gateway and the bar, linked in that order."""
+        _, service = self.start("settlement", "settlement", *LISTEN)
+        upstreams = [f"--upstream={address}" for address in (service["address"], *backends)]
+        _, gate = self.start("gateway", "gateway", "--no-mdns", *LISTEN, *upstreams)
+        terminal = self.enter_context(Program(CARD_TERMINAL, "--port", "0", "--json", tree=self.tree))
+        links = (
+            f"--peer=127.0.0.1:{gate['port']}",
+            f"--device=udp:127.0.0.1:{self.nfc_port}",
+            f"--card-terminal=127.0.0.1:{terminal.until('listening')['port']}",
+        )
+        self.bar, _ = self.start("reader", "bar", "--no-mdns", *LISTEN, *links, "--phones", "127.0.0.1:0")
+
+    def type(self, line, event="amber"):
+        return self.bar.request(line, event)
+
+    def tap(self, order, wristband):
+        """Pay an order with a wristband, and return its new balance in cents."""
+        options = ("--port", self.nfc_port, "--image", self.directory / wristband, "--json")
+        self.type(order)
+        with Program(TAPMESH, "wristband", "run", *options, tree=self.tree):
+            verdict = self.bar.until("green", "red")
+        assert verdict["event"] == "green", verdict
+        until_gone(self.bar)
+        return verdict["balance_minor"]
+
+    def wait_for_bar(self, condition):
+        """Wait until the bar's status document meets `condition`."""
+        wait_until(lambda: condition(json.loads(self.run("status", self.directory / "bar", "--json"))))
+
+    def wait_until_settled(self):
+        """Wait until the bar holds the ledger's acknowledgement of all its money entries."""
+        self.wait_for_bar(
+            lambda status: all(
+                log["receipt_seq"] == log["head_seq"] for log in status["own"]["logs"] if log["lane"] == "MONEY"
+            )
+        )
+
+    def vouchers(self):
+        """Return the numbers of the vouchers that the office printed."""
+        _, *rows = (self.directory / "vouchers.csv").read_text(encoding="ascii").splitlines()
+        return [row.split(",")[0] for row in rows]
+
+    def report(self, command, device):
+        """Return the JSON lines that a reporting command prints for a device."""
+        output = self.run(*command.split(), "--dir", self.directory / device, "--json")
+        return [json.loads(line) for line in output.splitlines()]
+
+
+def unpack_event(commit, directory):
+    """Return the event that a released version recorded, extracted into `directory`."""
+    archive = Path(__file__).parent / "events" / f"{commit}.tar.gz"
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=directory, check=True)
+    return Event(directory)
+
+
+def phone_address(program):
+    """Return the address at which a running device serves phones."""
+    return program.first("phones")["address"]
+
+
+def wait_until(condition):
+    """Repeat a blocking query until it is true. The deadline only ends a test that hangs."""
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline

@@ -1,0 +1,257 @@
+"""Run commands as real processes that print JSON lines. Tests wait for events, never for time to pass."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import queue
+import secrets
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryFile
+from types import TracebackType
+from typing import Any, Final, Self, TypeAlias
+
+from tests.support.paths import TREE
+
+PATIENCE_S: Final = 60
+"""Timeout for hung programs. No test draws conclusions from durations."""
+HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
+"""Events that recur even when a program is stuck."""
+PORTS: Final = range(20_000, 32_000)
+"""Below Linux's ephemeral port range."""
+PORT_SHARES: Final = 16
+WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+Line: TypeAlias = dict[str, Any]
+
+
+def parse_event(text: str) -> Line:
+    """Parse a JSON line. Its time and level are checked and removed, so that tests can compare whole events."""
+    line: Line = json.loads(text)
+    if "level" in line:
+        assert line.pop("level") in {"info", "warning", "error"}
+        assert datetime.fromisoformat(line.pop("time")).tzinfo is UTC
+    return line
+
+
+class Forked:
+    """A subset of `subprocess.Popen` for a child of the fork server, :mod:`tests.support.processes.fork_server`."""
+
+    def __init__(self, command: str, arguments: Sequence[str], streams: Sequence[int]) -> None:
+        module, name = command.split(":")
+        request = json.dumps([module, name, arguments, dict(os.environ), str(Path.cwd())]).encode()
+        status_read, status_write = os.pipe()
+        requests, _ = _fork_server()
+        socket.send_fds(requests, [request], [*streams, status_write])
+        os.close(status_write)
+        self._status = os.fdopen(status_read, encoding="ascii")
+        self.pid = int(self._status.readline())
+        self.returncode: int | None = None
+
+    def wait(self, timeout: float | None = None) -> int:
+        if self.returncode is None:
+            if not select.select([self._status], [], [], timeout)[0]:
+                raise subprocess.TimeoutExpired(f"process {self.pid}", timeout or 0)
+            self.returncode = int(self._status.readline())
+            self._status.close()
+        return self.returncode
+
+    def poll(self) -> int | None:
+        with suppress(subprocess.TimeoutExpired):
+            return self.wait(0)
+        return None
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            os.kill(self.pid, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+@cache
+def _fork_server() -> tuple[socket.socket, subprocess.Popen[bytes]]:
+    """Start this worker's fork server. It exits when the returned socket is closed."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with theirs:
+        command = [sys.executable, "-m", "tests.support.processes.fork_server", str(theirs.fileno())]
+        return ours, subprocess.Popen(command, cwd=TREE, stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()])
+
+
+def _start(
+    command: str, arguments: Sequence[str], streams: Sequence[int], tree: Path = TREE
+) -> Forked | subprocess.Popen[bytes]:
+    """Start a command (``"reader.cli:reader"``); `streams` are descriptors for its standard input, output and error.
+
+    `tree` has the source of another version.
+    """
+    if platform.system() == "Linux" and tree == TREE:
+        return Forked(command, arguments, streams)
+    module, name = command.split(":")
+    # A shell's background jobs inherit an ignored SIGINT.
+    restore_sigint = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
+    code = f"{restore_sigint}; from {module} import {name}; {name}()"
+    environment = {**os.environ, "PYTHONPATH": str(tree)}
+    stdin, stdout, stderr = streams
+    return subprocess.Popen(
+        [sys.executable, "-c", code, *arguments], stdin=stdin, stdout=stdout, stderr=stderr, env=environment, cwd=tree
+    )
+
+
+class Program:
+    """A running command, such as ``"reader.cli:reader"``. Leaving the `with` block kills it."""
+
+    def __init__(self, command: str, *arguments: str | Path, tree: Path = TREE) -> None:
+        theirs_in, ours_in = os.pipe()
+        ours_out, theirs_out = os.pipe()
+        ours_errors, theirs_errors = os.pipe()
+        theirs = (theirs_in, theirs_out, theirs_errors)
+        self.process = _start(command, [str(argument) for argument in arguments], theirs, tree)
+        for descriptor in theirs:
+            os.close(descriptor)
+        self.stdin = os.fdopen(ours_in, "w", buffering=1, encoding="utf-8")
+        self.stdout = os.fdopen(ours_out, encoding="utf-8")
+        self.stderr = os.fdopen(ours_errors, encoding="utf-8")
+        self.seen: list[Line] = []
+        self._lines: queue.Queue[str] = queue.Queue()
+        self._reading = threading.Thread(target=self._read, daemon=True)
+        self._reading.start()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.kill()
+
+    def until(self, *events: str) -> Line:
+        """Return the next of these events. Fail with the program's output if it exits first."""
+        return self.until_within(PATIENCE_S, *events)
+
+    def until_within(self, seconds: float, *events: str) -> Line:
+        """Like `until`, but raise `queue.Empty` after `seconds` without output other than that of heartbeats."""
+        deadline = time.monotonic() + seconds
+        while True:
+            try:
+                text = self._lines.get(timeout=max(0, deadline - time.monotonic()))
+            except queue.Empty as silence:
+                silence.add_note(f"waiting for {events}; the last events were {self.seen[-8:]}")
+                raise
+            if not text:
+                raise AssertionError(f"ended before {events}: {self.seen} {self.stderr.read()}")
+            line = parse_event(text)
+            self.seen.append(line)
+            if line["event"] in events:
+                return line
+            if line["event"] not in HEARTBEAT_EVENTS:
+                deadline = time.monotonic() + seconds
+
+    def type(self, text: str) -> None:
+        """Write a line to standard input."""
+        self.stdin.write(f"{text}\n")
+
+    def request(self, text: str, *events: str) -> Line:
+        """Type a line, and return the next of these events."""
+        self.type(text)
+        return self.until(*events)
+
+    def first(self, event: str) -> Line:
+        """Return the first event of this kind, waiting for it unless it has been read already."""
+        return next((line for line in self.seen if line["event"] == event), None) or self.until(event)
+
+    def quit(self) -> None:
+        """Type `quit`, and assert a clean exit."""
+        self.type("quit")
+        assert self.wait() == 0, self.stderr.read()
+
+    def wait(self) -> int:
+        """Wait for the program to exit, and return its exit code."""
+        return self.process.wait(timeout=PATIENCE_S)
+
+    def kill(self) -> None:
+        """Send SIGKILL and close the pipes."""
+        self.process.kill()
+        self.process.wait(timeout=PATIENCE_S)
+        self._reading.join()
+        for pipe in (self.stdin, self.stdout, self.stderr):
+            pipe.close()
+
+    def _read(self) -> None:
+        for line in self.stdout:
+            self._lines.put(line)
+        self._lines.put("")
+
+
+def run(command: str, *arguments: str | Path, tree: Path = TREE) -> subprocess.CompletedProcess[str]:
+    """Run a command to completion."""
+    words = [str(argument) for argument in arguments]
+    with (
+        Path(os.devnull).open(encoding="utf-8") as stdin,
+        TemporaryFile("w+", encoding="utf-8") as stdout,
+        TemporaryFile("w+", encoding="utf-8") as stderr,
+    ):
+        process = _start(command, words, [file.fileno() for file in (stdin, stdout, stderr)], tree)
+        try:
+            code = process.wait(PATIENCE_S)
+        finally:
+            process.kill()
+        stdout.seek(0)
+        stderr.seek(0)
+        return subprocess.CompletedProcess(words, code, stdout.read(), stderr.read())
+
+
+def run_ok(command: str, *arguments: str | Path, tree: Path = TREE) -> str:
+    """Run a command, assert that it succeeds, and return its standard output."""
+    result = run(command, *arguments, tree=tree)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    """Repeat a check that runs a command, until it holds."""
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline, "the condition did not come to hold"
+
+
+def unwrap(text: str) -> str:
+    """Undo line wrapping, so that a message can be searched for a phrase."""
+    return " ".join(text.split())
+
+
+def free_udp_port() -> int:
+    """Return an unused loopback port.
+
+    The port stays free until it is bound: it is not ephemeral, and each pytest worker draws from its own share.
+    """
+    while True:
+        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+
+
+def free_tcp_ports(count):
+    """Return distinct unused ports from this pytest worker's share, like `free_udp_port`."""
+    ports = set()
+    while len(ports) < count:
+        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
+        with socket.socket() as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            ports.add(port)
+    return list(ports)

@@ -1,0 +1,61 @@
+"""Stock test helpers: a price list, registers with cash sales, and an office that records deliveries."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from gateway.settlement_api import OfferedBatch
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.catalogue import Catalogue, Product
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.entries.stock import Delivery
+from tests.support.factory import LogWriter, Venue
+
+PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None))
+
+
+def cash_sale(bar: str, number: int, goods: Mapping[int, int], about: bytes = b"") -> SaleBody:
+    """Build a sale from quantities by product number. Negative quantities are refunds."""
+    lines = tuple(
+        OrderLine(LineKind.GOODS, product, quantity, 100, 0, 0, None, 100 * quantity, None)
+        for product, quantity in goods.items()
+    )
+    paid = Tender(PaymentMethod.CASH, sum(line.gross_minor for line in lines), b"")
+    return SaleBody(number, f"{bar} {number}".encode().ljust(16)[:16], Order(b"", 0, 0, 0, lines), (paid,), about)
+
+
+class Register:
+    """One bar. Its receipts are numbered across restarts, each of which begins another log."""
+
+    def __init__(self, venue: Venue, name: str) -> None:
+        self.name = name
+        self.device = venue.device(name, Role.READER)
+        self.logs = [LogWriter(self.device)]
+        self.sales: list[SaleBody] = []
+
+    def restart(self) -> None:
+        self.logs.append(LogWriter(self.device, number=len(self.logs), known=self.logs))
+
+    def sell(self, goods: Mapping[int, int], about: bytes = b"") -> SaleBody:
+        """As :func:`cash_sale`, with the next number."""
+        sale = cash_sale(self.name, len(self.sales) + 1, goods, about)
+        self.sales.append(sale)
+        self.logs[-1].append(Kind.SALE, sale.encode())
+        return sale
+
+
+class Office:
+    """A manager's control log that contains the price list."""
+
+    def __init__(self, venue: Venue, name: str = "Office") -> None:
+        self.log = LogWriter(venue.device(name, Role.MANAGER), Lane.CONTROL)
+        self.log.append(Kind.CATALOGUE, Catalogue(PRODUCTS).encode())
+
+    def deliver(self, numbers: Mapping[tuple[str, int], int], again: int = 0) -> None:
+        self.log.append(Kind.STOCK, Delivery(numbers, again).encode())
+
+
+def offered(logs: Sequence[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:
+    """Split logs into batches, as a gateway uploads them."""
+    return [OfferedBatch(*batch) for log in logs for batch in log.runs(entries_max=entries_max)]

@@ -1,0 +1,30 @@
+"""The German texts, and a pseudo-translation that exposes untranslated text."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from functools import cache
+from typing import Final
+
+from reader.display import translation
+from tests.support.paths import TREE
+
+GERMAN: Final = TREE / "deploy" / "texts"
+
+
+def pseudo_translate(template: str) -> str:
+    """Replace every letter outside placeholders, so that untranslated English stands out."""
+    return re.sub(r"(\{\w+\})|[A-Za-z]", lambda match: match[1] or "ж", template)
+
+
+@cache
+def foreign() -> translation.Translator:
+    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in tomllib.loads(translation.toml_template()))
+    return translation.parse_translation("\n".join(rows), "pseudo.toml")
+
+
+@cache
+def german_texts() -> translation.Translator:
+    return translation.load_translator("german.toml", GERMAN)

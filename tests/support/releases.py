@@ -1,0 +1,73 @@
+"""Released versions, unpacked from the git history so that tests can run them beside this one."""
+
+import shutil
+import subprocess
+import sys
+import tomllib
+from configparser import ConfigParser
+from pathlib import Path
+
+from tests.support.paths import TREE
+from tests.support.prerequisites import unless_system
+
+EARLY_RELEASES = ("13490da", "68aeeda")
+"""These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
+RELEASES = (*EARLY_RELEASES, "73e99c44")
+HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
+"""Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
+
+
+def unpack(commit, directory):
+    """Unpack a release and its automerge into `directory`, for use as the `tree` of a program."""
+    unless_system(has=shutil.which("git") is not None, lacking="this machine has no `git`")
+    directory.mkdir(exist_ok=True)
+    archive = directory / "source.zip"
+    command = (
+        "git",
+        "-C",
+        TREE,
+        "archive",
+        "--output",
+        archive,
+        commit,
+        "mesh",
+        "reader",
+        "gateway",
+        "docs",
+        "pyproject.toml",
+    )
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
+    shutil.unpack_archive(archive, directory)
+    _write_metadata(directory)
+    if "automerge==1.0.0rc1" not in (directory / "pyproject.toml").read_text():
+        return directory
+    if HAS_RELEASED_AUTOMERGE:
+        (directory / "automerge").symlink_to(Path(sys.prefix, "released", "automerge").resolve(strict=True))
+    else:  # Run it with the current automerge, which has moved one name that only an annotation uses.
+        module = directory / "mesh" / "views" / "automerge_document.py"
+        module.write_bytes(module.read_bytes().replace(b", Transaction\n", b"\n"))
+    return directory
+
+
+def _write_metadata(directory):
+    """Give the release its own entry points: the installed ones name modules that it does not have."""
+    metadata = directory / "tapmesh-0.dist-info"
+    metadata.mkdir(exist_ok=True)
+    (metadata / "METADATA").write_text("Name: tapmesh\nVersion: 0\n")
+    entry_points = ConfigParser()
+    entry_points.read_dict(tomllib.loads((directory / "pyproject.toml").read_text())["project"]["entry-points"])
+    with (metadata / "entry_points.txt").open("w") as file:
+        entry_points.write(file)
+
+
+def assert_includes(current, recorded, path):
+    """Compare JSON values, allowing only for keys that later versions add."""
+    if isinstance(recorded, dict):
+        for key, value in recorded.items():
+            assert_includes(current[key], value, f"{path}.{key}")
+    elif isinstance(recorded, list):
+        for index, pair in enumerate(zip(current, recorded, strict=True)):
+            assert_includes(*pair, f"{path}[{index}]")
+    else:
+        assert current == recorded, path
