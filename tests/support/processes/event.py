@@ -1,10 +1,9 @@
-"""A small event run with real programs: what `make_event.py` records and `test_released_events.py` continues."""
+"""A small event run with real programs, as tests/ondisk records it for each release and continues it."""
 
 import json
 import subprocess
 import time
 from contextlib import ExitStack
-from pathlib import Path
 
 from tests.support.hardware.wristbands import until_gone
 from tests.support.paths import TREE
@@ -80,7 +79,7 @@ class Event(ExitStack):
 
 def unpack_event(commit, directory):
     """Return the event that a released version recorded, extracted into `directory`."""
-    archive = Path(__file__).parent / "events" / f"{commit}.tar.gz"
+    archive = TREE / "tests/ondisk/events" / f"{commit}.tar.gz"
     subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=directory, check=True)
     return Event(directory)
 
