@@ -228,6 +228,8 @@ def _show_sync(result: dict[str, Any]) -> None:
     echo(f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until all wristbands can be queried")
     limit = result["limit_entries_per_s"]
     echo(f"{result['share_of_limit']:.0%} of decode, links and insert alone ({limit:,} entries/s)")
+    bare, bare_share = result["bare_entries_per_s"], result["bare_share_of_limit"]
+    echo(f"{bare:,} entries/s for a bare node without payment views, {bare_share:.0%} of the same limit")
     echo(f"every signature verified after {result['all_signatures_verified_s']} s")
     echo(f"{result['wire_bytes_per_entry']} bytes on the wire and {result['disk_bytes_per_entry']} on disk an entry")
     echo(f"peak memory: sender {memory['sender']} MB, receiver {memory['receiver']} MB")

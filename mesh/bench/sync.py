@@ -1,7 +1,8 @@
 """`tapmesh bench sync`: throughput of a full replication, compared with a decode-and-insert baseline.
 
 Two processes connect over TLS on loopback. The receiver measures from connecting until every wristband can be queried
-and the last batch is committed. The baseline runs in every round, so that it sees the same load. Medians are reported.
+and the last batch is committed. The baseline runs in every round, so that it sees the same load. So does a bare node,
+which receives the same entries without payment views. Medians are reported.
 """
 
 from __future__ import annotations
@@ -26,15 +27,20 @@ _PROCESS = [sys.executable, "-m", "mesh.bench.sync_process"]
 
 @dataclass(frozen=True, slots=True)
 class SyncRound:
-    """The JSON output of the sender, the receiver and the baseline (`limit`) in one round."""
+    """The JSON output of the sender, the receiver, the bare node and the baseline (`limit`) in one round."""
 
     sender: dict[str, Any]
     receiver: dict[str, Any]
+    bare: dict[str, Any]
     limit: dict[str, Any]
 
     @property
     def entries_per_s(self) -> float:
         return float(self.receiver["entries"] / self.receiver["synced_s"])
+
+    @property
+    def bare_entries_per_s(self) -> float:
+        return float(self.bare["entries"] / self.bare["synced_s"])
 
 
 def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[str], None]) -> dict[str, Any]:
@@ -50,26 +56,25 @@ def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[s
 
 
 class SyncBenchmark:
-    """A sender with a generated workload, and a receiver that starts each round empty."""
+    """A sender with a generated workload, and two receivers that start each round empty."""
 
     def __init__(self, directory: Path, size: WorkloadSize, seed: int) -> None:
         venue = BenchVenue(directory)
         self._size = size
-        self._sender, self._receiver = venue.device("sender"), venue.device("receiver")
+        self._sender = venue.device("sender")
+        self._receivers = {"receive": venue.device("receiver"), "bare": venue.device("bare node")}
         self._fresh = directory / "fresh"
         self._entry_bytes = venue.fill(self._sender, size, seed).entry_bytes
 
     def run_round(self) -> SyncRound:
         """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
-        shutil.rmtree(self._fresh, ignore_errors=True)
-        shutil.copytree(self._receiver, self._fresh)
         serving = subprocess.Popen(
             [*_PROCESS, "send", str(self._sender)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
         assert serving.stdin is not None and serving.stdout is not None
         try:
             ready = json.loads(serving.stdout.readline())
-            received = _run_worker("receive", str(self._fresh), str(ready["port"]), ready["digest"])
+            received, bare = (self._receive(mode, ready["port"], ready["digest"]) for mode in ("receive", "bare"))
             serving.stdin.close()
             sent = json.loads(serving.stdout.readline())
         finally:
@@ -80,7 +85,12 @@ class SyncBenchmark:
         actual = {key: received[key] for key in expected}
         if actual != expected:
             raise LocalError(f"the measurement is invalid: {expected} was sent, {actual} was found")
-        return SyncRound(sent, received, _run_worker("limit", str(self._sender)))
+        return SyncRound(sent, received, bare, _run_worker("limit", str(self._sender)))
+
+    def _receive(self, mode: str, port: int, digest: str) -> dict[str, Any]:
+        shutil.rmtree(self._fresh, ignore_errors=True)
+        shutil.copytree(self._receivers[mode], self._fresh)
+        return _run_worker(mode, str(self._fresh), str(port), digest)
 
     def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
         return _summarise(self._size, rounds, self._entry_bytes)
@@ -97,6 +107,7 @@ def _summarise(size: WorkloadSize, rounds: list[SyncRound], entry_bytes: int) ->
         return statistics.median(map(value, rounds))
 
     limit = median(lambda sample: sample.limit["entries_per_s"])
+    bare_share = median(lambda sample: sample.bare_entries_per_s / sample.limit["entries_per_s"])
     return {
         "entries_per_s": round(median(lambda sample: sample.entries_per_s)),
         "all_signatures_verified_s": round(median(lambda sample: sample.receiver["verified_s"]), 2),
@@ -106,6 +117,8 @@ def _summarise(size: WorkloadSize, rounds: list[SyncRound], entry_bytes: int) ->
             "receiver": round(median(lambda sample: sample.receiver["peak_rss_mb"]), 1),
         },
         "share_of_limit": round(median(lambda sample: sample.entries_per_s / sample.limit["entries_per_s"]), 3),
+        "bare_entries_per_s": round(median(lambda sample: sample.bare_entries_per_s)),
+        "bare_share_of_limit": round(bare_share, 3),
         "limit_entries_per_s": round(limit),
         "entries": size.entries,
         "logs": size.logs,

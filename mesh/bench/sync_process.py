@@ -2,6 +2,7 @@
 
 sync_process send DIR                   serve DIR's logs; print the port, and exit when stdin closes
 sync_process receive DIR PORT DIGEST    replicate until the frontier has DIGEST, verify signatures, print the timings
+sync_process bare DIR PORT DIGEST       replicate with the node of :mod:`mesh.node`, which has no payment views
 sync_process limit DIR                  baseline: decode, check links and insert, without network, views or TLS
 """
 
@@ -14,6 +15,7 @@ import struct
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
 import click
@@ -23,10 +25,15 @@ from mesh.core.chain import encode_batch, split_batch, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_taps
+from mesh.node.index import CHECKPOINT_FORMAT
+from mesh.node.member import IndexHost
 from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.host import Host, open_host
+from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 LOOPBACK = "127.0.0.1"
 
@@ -67,9 +74,7 @@ async def receive(directory: Path, port: int, digest: str) -> None:
     async with open_device(directory) as device, trio.open_nursery() as nursery:
         freeze_loaded_objects()
         started = time.perf_counter()
-        network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), peers=(Endpoint(LOOPBACK, port),), mdns=False))
-        await nursery.start(network.run)
-        await _until_complete(device, digest)
+        network = await _replicate(device, nursery, port, digest)
         synced_s = time.perf_counter() - started
         usage = resource.getrusage(resource.RUSAGE_SELF)
         wire_bytes = _wire_bytes(network)
@@ -89,6 +94,18 @@ async def receive(directory: Path, port: int, digest: str) -> None:
         nursery.cancel_scope.cancel()
 
 
+async def receive_bare(directory: Path, port: int, digest: str) -> None:
+    identity = load_identity(directory)
+    create = partial(IndexHost, identity)
+    opened = open_host(identity, create, program=CHECKPOINT_FORMAT, runtime=SYSTEM_RUNTIME, progress=None)
+    async with opened as host, trio.open_nursery() as nursery:
+        freeze_loaded_objects()
+        started = time.perf_counter()
+        await _replicate(host, nursery, port, digest)
+        _print_json(synced_s=time.perf_counter() - started, entries=host.entries_held)
+        nursery.cancel_scope.cancel()
+
+
 def _disk_bytes(directory: Path) -> int:
     return sum(path.stat().st_size for path in directory.glob("replica.db*"))
 
@@ -100,12 +117,15 @@ async def _body_bytes(device: Device) -> int:
     return len(decode_entry(entry).body)
 
 
-async def _until_complete(device: Device, digest: str) -> None:
-    """Wait until all entries are received, applied to the wristband view and committed."""
+async def _replicate(host: Host, nursery: trio.Nursery, port: int, digest: str) -> Network:
+    """Connect to the sender, and wait until all entries are received, applied and committed."""
+    network = Network(host, NetworkSettings(Endpoint(LOOPBACK, 0), peers=(Endpoint(LOOPBACK, port),), mdns=False))
+    await nursery.start(network.run)
     # Poll, because a completion hook would slow down production code.
-    while device.node.pending_logs or device.node.frontier.digest().hex() != digest:  # noqa: ASYNC110
+    while host.node.pending_logs or host.node.frontier.digest().hex() != digest:  # noqa: ASYNC110
         await trio.sleep(0.002)
-    await device.replica.flushed()
+    await host.replica.flushed()
+    return network
 
 
 def _query_wristbands(device: Device) -> dict[str, int]:
@@ -147,6 +167,8 @@ def main(arguments: list[str]) -> None:
             trio.run(send, Path(directory))
         case ["receive", directory, port, digest]:
             trio.run(receive, Path(directory), int(port), digest)
+        case ["bare", directory, port, digest]:
+            trio.run(receive_bare, Path(directory), int(port), digest)
         case ["limit", directory]:
             measure_baseline(Path(directory))
         case _:

@@ -7,25 +7,21 @@ cloned wristband spends the same record at two readers.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from nacl.signing import SigningKey
-
-from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
-from mesh.core.chain import encode_genesis, validate_batch
-from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
-from mesh.core.issuance import issue_device, issue_root
+from mesh.bench.authors import Author, Commit, OpenLog, write_commits
+from mesh.core.chain import NONCE_BYTES, encode_genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries import wristband_record
 from mesh.entries.packed_record import mac
 from mesh.entries.tap_body import TapBody
 from mesh.limits import BATCH_ENTRIES_MAX
-from mesh.shell.identity import keys
+from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.testing.virtual.authority import VenueAuthority
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 NOON_MS: Final = 1_790_000_000_000
@@ -62,16 +58,21 @@ class GeneratedWorkload:
     wristbands: list[BenchWristband]
 
 
-@dataclass(slots=True)
 class _Writer:
-    """A reader's money log under construction."""
+    """A log under construction."""
 
-    key: SigningKey
-    certificate: DeviceCertificate
-    log_id: bytes
-    entries: list[bytes]
-    head: bytes
-    card_mac_key: bytes | None
+    def __init__(self, author: Author, lane: Lane, nonce: bytes, card_mac_key: bytes | None = None) -> None:
+        self.author, self.card_mac_key = author, card_mac_key
+        self.log = OpenLog(lane)
+        self.entries: list[bytes] = []
+        self.append(Kind.GENESIS, encode_genesis(author.certificate.der, nonce, lane, []))
+
+    def append(self, kind: Kind, body: bytes, time_ms: int = NOON_MS) -> None:
+        self.entries += self.author.sign(self.log, ((kind, body),), time_ms).entries
+
+    def largest_batches(self) -> Iterator[Commit]:
+        for seq in range(0, len(self.entries), BATCH_ENTRIES_MAX):
+            yield Commit(self.log.log_id, seq, self.entries[seq : seq + BATCH_ENTRIES_MAX])
 
 
 @dataclass(slots=True)
@@ -90,53 +91,26 @@ class BenchVenue:
         """With `card_mac_key`, wristbands hold the packed records of NTAG21x chips instead of signed ones."""
         self.directory = directory
         self._card_mac_key = card_mac_key
-        self._key = Ed25519PrivateKey.generate()
-        self.root: VenueRoot = parse_venue_root(issue_root(self._key, venue="bench", serial=1))
-        self._serial = 1
-
-    def _certificate(self, name: str, link_key: bytes, log_key: bytes, *roles: Role) -> DeviceCertificate:
-        self._serial += 1
-        return issue_device(
-            self._key,
-            self.root,
-            name=name,
-            link_key=link_key,
-            log_key=log_key,
-            roles=frozenset(roles),
-            serial=self._serial,
-        )
+        self._authority = VenueAuthority("bench")
+        self.root = self._authority.root
 
     def device(self, name: str, *roles: Role) -> Path:
         """Create an empty device and return its directory. The default role is courier."""
-        directory = self.directory / name
-        directory.mkdir()
-        link, log = (
-            keys.create_key_file(directory / keys.LINK_KEY_FILE),
-            keys.create_key_file(directory / keys.LOG_KEY_FILE),
-        )
-        certificate = self._certificate(name, link.public_key, log.public_key, *(roles or (Role.COURIER,)))
-        keys.write_certificate(directory / keys.ROOT_FILE, self.root.der)
-        keys.write_certificate(directory / keys.CERTIFICATE_FILE, certificate.der)
-        return directory
+        return self._authority.device(name, *(roles or (Role.COURIER,))).write_directory(self.directory / name)
 
     def fill(
         self, directory: Path, size: WorkloadSize, seed: int, card_id: Callable[[bytes], bytes] = lambda serial: serial
     ) -> GeneratedWorkload:
         """Generate readers' logs in a device's replica. `card_id` maps a chip's serial number to its wristband id."""
         rng = random.Random(seed)
-        readers = [self._reader(f"reader {number}", rng) for number in range(size.readers or size.logs)]
-        writers = [_open_log(readers[number % len(readers)], rng, self._card_mac_key) for number in range(size.logs)]
+        readers = [self._author(f"reader {n}", Role.READER, Role.TILL) for n in range(size.readers or size.logs)]
+        writers = [
+            _Writer(readers[index % len(readers)], Lane.MONEY, rng.randbytes(NONCE_BYTES), self._card_mac_key)
+            for index in range(size.logs)
+        ]
         wristbands, clones = _write_taps(writers, size, rng, card_id)
-        store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
         BatchStore(directory / OWN_FILE, Durability.POWER_CUT).close()
-        for writer in writers:
-            with store.transaction():
-                store.add_log(writer.log_id, writer.entries[0])
-                store.add_branch(writer.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                for index in range(0, len(writer.entries), BATCH_ENTRIES_MAX):
-                    batch = validate_batch(writer.log_id, writer.entries[index : index + BATCH_ENTRIES_MAX])
-                    store.append_batch(batch, 0, verified=True)
-        store.close()
+        write_commits(directory / REPLICA_FILE, (batch for writer in writers for batch in writer.largest_batches()))
         return GeneratedWorkload(
             sum(len(entry) for writer in writers for entry in writer.entries),
             [
@@ -148,41 +122,13 @@ class BenchVenue:
 
     def publish(self, directory: Path, fields: ConfigFields) -> None:
         """Write the venue configuration into a device's replica, as a manager's log."""
-        key = SigningKey.generate()
-        link_key = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
-        certificate = self._certificate("office", link_key, bytes(key.verify_key), Role.MANAGER)
-        body = encode_genesis(certificate.der, bytes(16), Lane.CONTROL, [])
-        genesis = _sign(key, b"", 0, NO_PREV, NOON_MS, Kind.GENESIS, body)
-        identifier = entry_id(genesis)
-        log_id = identifier[:LOG_ID_BYTES]
-        change = make_initial_change(log_id, fields)
-        entries = [genesis, _sign(key, log_id, 1, identifier, NOON_MS, Kind.VENUE_CHANGE, change)]
-        store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
-        with store.transaction():
-            store.add_log(log_id, genesis)
-            store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            store.append_batch(validate_batch(log_id, entries), 0, verified=True)
-        store.close()
+        writer = _Writer(self._author("office", Role.MANAGER), Lane.CONTROL, bytes(NONCE_BYTES))
+        writer.append(Kind.VENUE_CHANGE, make_initial_change(writer.log.log_id, fields))
+        write_commits(directory / REPLICA_FILE, writer.largest_batches())
 
-    def _reader(self, name: str, rng: random.Random) -> tuple[SigningKey, DeviceCertificate]:
-        key = SigningKey(rng.randbytes(32))
-        link_key = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
-        return key, self._certificate(name, link_key, bytes(key.verify_key), Role.READER, Role.TILL)
-
-
-def _open_log(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random, card_mac_key: bytes | None) -> _Writer:
-    key, certificate = reader
-    body = encode_genesis(certificate.der, rng.randbytes(16), Lane.MONEY, [])
-    genesis = _sign(key, b"", 0, NO_PREV, NOON_MS, Kind.GENESIS, body)
-    identifier = entry_id(genesis)
-    return _Writer(key, certificate, identifier[:LOG_ID_BYTES], [genesis], identifier, card_mac_key)
-
-
-def _sign(key: SigningKey, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: Kind, body: bytes) -> bytes:
-    def sign(message: bytes) -> bytes:
-        return key.sign(message).signature
-
-    return sign_entry(sign, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=int(kind), body=body)
+    def _author(self, name: str, *roles: Role) -> Author:
+        device = self._authority.device(name, *roles)
+        return Author(device.certificate, FileKey(bytes(device.log_key)))
 
 
 def _write_taps(
@@ -225,7 +171,7 @@ def _write_taps(
 def _issue_wristband(wristband_id: bytes, writer: _Writer) -> _WristbandState:
     """Return a newly issued wristband with a zero balance."""
     version = wristband_record.RECORD_VERSION if writer.card_mac_key is None else wristband_record.PACKED_VERSION
-    reader = wristband_record.reader_field(version, wristband_record.key_id(writer.certificate.log_key))
+    reader = wristband_record.reader_field(version, writer.author.key_id)
     return _authenticate_record(
         writer,
         wristband_record.WristbandRecord(
@@ -238,9 +184,7 @@ def _authenticate_record(writer: _Writer, record: wristband_record.WristbandReco
     encoded = record.encode()
     if writer.card_mac_key is not None:
         return _WristbandState(record, encoded + mac(writer.card_mac_key, encoded))
-    return _WristbandState(
-        record, encoded + writer.key.sign(wristband_record.RECORD_SIGNATURE_DOMAIN + encoded).signature
-    )
+    return _WristbandState(record, encoded + writer.author.key.sign(wristband_record.RECORD_SIGNATURE_DOMAIN + encoded))
 
 
 def _append_tap(
@@ -250,14 +194,10 @@ def _append_tap(
         wristband.record,
         seq=wristband.record.seq + 1,
         balance=wristband.record.balance + (amount if operation is Operation.TOP_UP else -amount),
-        reader=wristband_record.reader_field(
-            wristband.record.version, wristband_record.key_id(writer.certificate.log_key)
-        ),
+        reader=wristband_record.reader_field(wristband.record.version, writer.author.key_id),
         parent=wristband_record.parent_field(wristband.record.version, wristband_record.record_hash(wristband.sealed)),
     )
     after = _authenticate_record(writer, record)
     body = TapBody(tap_id, operation, amount, wristband.sealed, after.sealed, bytes(32)).encode()
-    entry = _sign(writer.key, writer.log_id, len(writer.entries), writer.head, time_ms, Kind.TAP, body)
-    writer.entries.append(entry)
-    writer.head = entry_id(entry)
+    writer.append(Kind.TAP, body, time_ms)
     return after

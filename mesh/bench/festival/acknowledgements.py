@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.forwarding.batch_schedule import BatchSchedule
-from mesh.bench.festival.authors import Author, OpenLog
+from mesh.bench.authors import Author, OpenLog
 from mesh.bench.festival.journal import Journal
 from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.kinds import Kind, Lane

@@ -6,7 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.bench.festival.authors import Author
+from mesh.bench.authors import Author
 from mesh.bench.festival.journal import Journal
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.till import ClosingTotals, TillAction, TillBody

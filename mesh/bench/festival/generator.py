@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
+from mesh.bench.authors import Author, Commit, OpenLog
 from mesh.bench.festival.acknowledgements import Acknowledger
-from mesh.bench.festival.authors import Author, Commit, OpenLog
 from mesh.bench.festival.heartbeats import Heartbeats
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import (

@@ -6,7 +6,7 @@ import heapq
 from collections.abc import Sequence
 from typing import Final
 
-from mesh.bench.festival.authors import Author
+from mesh.bench.authors import Author
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import MAIN_ZONE
 from mesh.core.kinds import Kind, Lane, Role

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from random import Random
 
-from mesh.bench.festival.authors import Author, Commit, Draft, OpenLog
+from mesh.bench.authors import Author, Commit, Draft, OpenLog
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
-from mesh.bench.festival.authors import Commit, OpenLog
+from mesh.bench.authors import Commit, OpenLog
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import encode_batch
 from mesh.errors import LocalError

@@ -9,8 +9,8 @@ from itertools import count
 from random import Random
 from typing import Final, NamedTuple
 
+from mesh.bench.authors import Author, Commit, OpenLog
 from mesh.bench.festival.acknowledgements import Acknowledger
-from mesh.bench.festival.authors import Author, Commit, OpenLog
 from mesh.bench.festival.heartbeats import Heartbeats
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory

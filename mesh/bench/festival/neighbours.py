@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from mesh.bench.festival.authors import Commit
+from mesh.bench.authors import Commit
 from mesh.bench.festival.programs import TIMEOUT_S, InvalidMeasurement
 from mesh.core.chain import encode_batch, split_batch
 from mesh.core.entry import Position, decode_entry, entry_id

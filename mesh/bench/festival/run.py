@@ -157,7 +157,8 @@ def _measure_sync(size: FestivalSize, report: Report) -> Figures:
     """Run `bench sync`, with its default workload at the reference size."""
     entries = max(1000, size.sales // 2)
     result = measure_sync(WorkloadSize(entries, 50, entries * 2 // 5, clones=100), rounds=3, seed=1, report=report)
-    return {key: result[key] for key in ("share_of_limit", "entries_per_s", "entries")}
+    keys = ("share_of_limit", "entries_per_s", "bare_share_of_limit", "bare_entries_per_s", "entries")
+    return {key: result[key] for key in keys}
 
 
 def _measure_tap(size: FestivalSize, report: Report) -> Figures:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from mesh.bench.festival.authors import Author, Commit
-from mesh.core.chain import PackedBatch, encode_batch
+from mesh.bench.authors import Author, Commit, write_commits
 from mesh.core.codec import decode_array, encode
-from mesh.core.entry import NO_PREV, entry_id
 from mesh.errors import LocalError
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 
 _TAIL_BYTES_MAX: Final = 64 * 1024 * 1024
 
@@ -45,18 +42,6 @@ class DeviceStores:
         for device, directory in self._directories.items():
             for author, commits in self._own.items():
                 write_commits(directory / (OWN_FILE if author is device else REPLICA_FILE), commits)
-
-
-def write_commits(file: Path, commits: Iterable[Commit]) -> None:
-    with closing(BatchStore(file, Durability.PROCESS)) as store, store.transaction():
-        for log_id, first_seq, entries in commits:
-            if first_seq == 0:
-                store.add_log(log_id, entries[0])
-                store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            last_seq = first_seq + len(entries) - 1
-            # A store does not keep a batch's `prev`.
-            batch = PackedBatch(log_id, first_seq, last_seq, b"", entry_id(entries[-1]), encode_batch(entries))
-            store.append_batch(batch, 0, verified=True)
 
 
 def save_tail(file: Path, commits: Sequence[Commit]) -> None:

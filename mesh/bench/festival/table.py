@@ -84,6 +84,7 @@ LINES: Final = (
     Line(Row.METRICS, "  scraped twice a second", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "the same"),
     Line(Row.METRICS, "scrape: reader, gateway, service", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.55 or more"),
+    Line(Row.SYNC, "  a bare node, without payment views", "{bare_share_of_limit:.2f}"),
     Line(Row.TAP, "our share while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "3.2 / 21 ms"),
 )

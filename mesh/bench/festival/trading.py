@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from mesh.bench.festival.authors import Author, Draft
+from mesh.bench.authors import Author, Draft
 from mesh.bench.festival.drawers import Drawers
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.venue import CUP, PRODUCTS, Venue

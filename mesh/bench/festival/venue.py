@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from mesh.bench.festival.authors import Author
+from mesh.bench.authors import Author
 from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, DeviceName, FestivalDirectory
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.issuance import issue_device

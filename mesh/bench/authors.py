@@ -1,19 +1,22 @@
-"""Signs the logs of generated devices, without the validation and disk writes of a real device."""
+"""Signs and stores the logs of generated devices, without the validation and syncs of a real device."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from typing import NamedTuple, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import NONCE_BYTES, KnownHead, encode_genesis
+from mesh.core.chain import NONCE_BYTES, KnownHead, PackedBatch, encode_batch, encode_genesis
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, flagged_nonce
 from mesh.entries.wristband_record import key_id
 from mesh.shell.identity.keys import FileKey
+from mesh.shell.storage.store import BatchStore, Durability
 
 Draft: TypeAlias = tuple[Kind, bytes]
 
@@ -88,3 +91,16 @@ class Author:
             entries.append(entry)
         log.last_commit = entries
         return Commit(log.log_id, first_seq, entries)
+
+
+def write_commits(file: Path, commits: Iterable[Commit]) -> None:
+    """Append each commit to a store as one row, marked as verified."""
+    with closing(BatchStore(file, Durability.PROCESS)) as store, store.transaction():
+        for log_id, first_seq, entries in commits:
+            if first_seq == 0:
+                store.add_log(log_id, entries[0])
+                store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
+            last_seq = first_seq + len(entries) - 1
+            # A store does not keep a batch's `prev`.
+            batch = PackedBatch(log_id, first_seq, last_seq, b"", entry_id(entries[-1]), encode_batch(entries))
+            store.append_batch(batch, 0, verified=True)
