@@ -14,7 +14,6 @@ from typing import Final
 from mesh.testing.scenario import Fault
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
-from mesh.testing.venue_sim.settlement import forge_acknowledgement
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband_faults import WristbandFaults
 from mesh.testing.virtual.network import SimConnection
@@ -262,12 +261,11 @@ class FaultInjector:
         return True
 
     def _forge_acknowledgement(self) -> bool:
-        """Inject a forged acknowledgement on the uplink, with a replayed signature or a stolen reader key."""
+        """Inject forged acknowledgements on the uplink, with a replayed signature or a stolen reader key."""
         bar = self._pick_device(sells=True)
         if bar is None or not self._world.gateways:
             return False
-        impostor = bar.enrolled if self._rng.random() < 0.5 else None
-        self._world.settlement.forgeries.append(partial(forge_acknowledgement, impostor=impostor))
+        self._world.settlement.forger.arm(bar.enrolled, self._rng)
         return True
 
     def _settlement_power_cut(self) -> bool:

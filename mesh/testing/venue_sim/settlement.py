@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import random
 import shutil
-from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -31,7 +30,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
 from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import split_batch
-from mesh.core.entry import SIGNATURE_BYTES, decode_entry
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.online_check import CheckVerdict
@@ -44,6 +43,7 @@ from mesh.errors import PeerError, StorageError
 from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.uplink_forger import UplinkForger
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.coroutines import Suspend, run_coroutine
@@ -52,11 +52,6 @@ UPLINK_LATENCY_S: Final = (0.02, 0.15)
 """One-way latency between a gateway and the service."""
 TIMEOUT_S: Final = 3.0
 VERIFY_PAUSE_S: Final = 0.2
-
-
-Forgery = Callable[[bytes], bytes]
-"""A function that turns a genuine acknowledgement into a forged one."""
-FORGED_EXCESS: Final = 1000
 
 
 class UplinkError(PeerError):
@@ -91,8 +86,7 @@ class SimSettlementService:
         """Hashes of the wristband records for which an online check returned ALLOWED."""
         self.signed: set[bytes] = set()
         """SHA-256 of each acknowledgement and batch that the service has signed."""
-        self.forgeries: deque[Forgery] = deque()
-        """Forgeries to inject into the next responses, one per response."""
+        self.forger = UplinkForger()
         if self._vfs is not None:
             self._vfs.insert(self._disk)
         self.start()
@@ -264,21 +258,6 @@ class SimSettlementService:
             self._lose_power()
 
 
-def forge_acknowledgement(genuine: bytes, impostor: EnrolledDevice | None) -> bytes:
-    """Inflate an acknowledgement to cover unsettled entries. Reuse its signature unless `impostor` signs it."""
-    ack = decode_acknowledgement(genuine)
-    inflated = replace(
-        ack,
-        head_seq=ack.head_seq + FORGED_EXCESS,
-        count=ack.count + FORGED_EXCESS,
-        sum_minor=ack.sum_minor + FORGED_EXCESS,
-        verified_up_to=ack.verified_up_to + FORGED_EXCESS,
-    )
-    if impostor is not None:
-        return sign_acknowledgement(impostor.sign, replace(inflated, certificate=impostor.certificate.der))
-    return sign_acknowledgement(lambda domain, message: genuine[-SIGNATURE_BYTES:], inflated)
-
-
 class SimGateway:
     """Runs the production sender for the lifetime of a gateway process. Implements `LocalLogs`."""
 
@@ -413,7 +392,7 @@ class SimUplink:
         await self._gateway.cross_uplink()
         response = self._settlement.acknowledgement_batch(log_ids)
         await self._gateway.cross_uplink()
-        return response
+        return self._settlement.forger.forge_batch(response) or response
 
     async def checks(self, since: int) -> settlement_api.StatementPage:
         await self._gateway.cross_uplink()
@@ -425,8 +404,7 @@ class SimUplink:
         await self._gateway.cross_uplink()
         response = self._settlement.receipts(since)
         await self._gateway.cross_uplink()
-        forgeries, acks = self._settlement.forgeries, response.receipts
+        acks = response.receipts
         money_acks = [data for data in acks if self._gateway.lane(decode_acknowledgement(data).log_id) is Lane.MONEY]
-        if not forgeries or not money_acks:
-            return response
-        return replace(response, receipts=(*acks, forgeries.popleft()(money_acks[-1])))
+        forged = self._settlement.forger.forge_acknowledgement(money_acks[-1]) if money_acks else None
+        return response if forged is None else replace(response, receipts=(*acks, forged))
