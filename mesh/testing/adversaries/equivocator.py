@@ -3,18 +3,22 @@
 The device runs two complete processes, the primary and its twin, each with its own frontier and stores. Every link is
 assigned to one of them, so each peer sees a consistent log. After the fork, the twin's *rival* entry for each sale
 either aborts the sale or claims a higher amount.
+
+Those branches grow at different times, so their heights alone usually reveal the fork. Between disconnected zones the
+equivocator therefore also leaves *balanced forks*: short logs whose two branches have the same height for ever.
 """
 
 from __future__ import annotations
 
 from enum import Enum, auto
+from functools import partial
 from typing import Final
 
-from mesh.core.chain import EntryBatch, validate_batch
-from mesh.core.entry import Position
-from mesh.core.kinds import Kind
+from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_batch
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
+from mesh.core.kinds import Kind, Lane
 from mesh.device.writing import write_batches
-from mesh.entries.tap_body import AbortBody, decode_tap
+from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, decode_tap
 from mesh.entries.wristband_record import record_hash
 from mesh.replication.events import AppendProof, Effect, Event, OwnAppended
 from mesh.testing.adversaries.base import AdversaryProcess, inflate_sale
@@ -29,6 +33,9 @@ SALES_BEFORE_FORK: Final = (0, 1)
 """The range is small because some bars sell only twice in a simulated minute."""
 DWELL_S: Final = (8.0, 20.0)
 """The time spent in a zone before moving on."""
+BALANCED_FORKS_MAX: Final = 4
+DELIVERY_S: Final = 0.5
+"""The time allowed for a batch to reach the peers before a move, and between attempts to send one after it."""
 
 
 def disconnected_zones(world: World) -> list[str]:
@@ -36,17 +43,22 @@ def disconnected_zones(world: World) -> list[str]:
 
 
 def schedule_moves(world: World, bar: SimDevice) -> None:
-    """Move the bar between disconnected zones. Each gets one branch; at equal height, only digests reveal the fork."""
+    """Move the bar between disconnected zones, each of which gets one branch."""
     rng, zones = world.make_rng(f"walks of {bar.name}"), disconnected_zones(world)
     if len(zones) < 2:
         return
 
+    def prepare() -> None:
+        if isinstance(bar.process, Equivocator) and not world.is_healed:
+            bar.process.start_balanced_fork()
+        world.clock.after(DELIVERY_S, walk)
+
     def walk() -> None:
         if not world.is_healed:
             bar.move_to(rng.choice([zone for zone in zones if zone != bar.zone]))
-            world.clock.after(rng.uniform(*DWELL_S), walk)
+            world.clock.after(rng.uniform(*DWELL_S), prepare)
 
-    world.clock.after(rng.uniform(*DWELL_S), walk)
+    world.clock.after(rng.uniform(*DWELL_S), prepare)
 
 
 class BranchGrowth(Enum):
@@ -88,6 +100,7 @@ class Equivocator(AdversaryProcess):
         """The number of sales left before the fork."""
         self._rival_head: Position | None = None
         """The head of the twin's branch; None before the fork."""
+        self._balanced_forks = 0
 
     def start(self) -> None:
         super().start()
@@ -145,6 +158,38 @@ class Equivocator(AdversaryProcess):
             return zones.index(end.peer_zone) % 2 == 0
         assignments = {number not in self._twin_links for number in self.links}
         return self.attack_rng.random() < 0.5 if len(assignments) != 1 else False in assignments
+
+    # -- Balanced forks --------------------------------------------------------------------------------------------
+
+    def start_balanced_fork(self) -> None:
+        """Send one branch of a new log to this zone, and the other to the next zone, ahead of any courier."""
+        if self._balanced_forks == BALANCED_FORKS_MAX:
+            return
+        rng = self.attack_rng
+        body = encode_genesis(self.enrolled.certificate.der, rng.randbytes(NONCE_BYTES), Lane.MONEY, [])
+        (genesis,) = self.sign_chain(None, b"", [(Kind.GENESIS, body)])
+        head = Position(0, entry_id(genesis))
+        log_id = head.id[:LOG_ID_BYTES]
+
+        def sign_branch() -> list[bytes]:
+            abort = AbortBody(rng.randbytes(TAP_ID_BYTES), rng.randbytes(ID_BYTES))
+            return [genesis, *self.sign_chain(head, log_id, [(Kind.ABORT, abort.encode())])]
+
+        def send_rival(origin: str) -> None:
+            if not self.alive or self.simulation.is_healed:
+                return
+            if self.node.zone == origin or not self._push_to_all(log_id, sign_branch()):
+                self.world.clock.after(DELIVERY_S, partial(send_rival, origin))
+
+        if self._push_to_all(log_id, sign_branch()):
+            self._balanced_forks += 1
+            send_rival(self.node.zone)
+
+    def _push_to_all(self, log_id: bytes, entries: list[bytes]) -> bool:
+        """Send entries on the primary's and the twin's links. Return False if there are none."""
+        for number in sorted(self.links):
+            self.push(number, log_id, entries)
+        return bool(self.links)
 
     # -- Two sets of links -----------------------------------------------------------------------------------------
 
