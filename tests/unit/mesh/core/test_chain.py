@@ -169,7 +169,7 @@ def test_only_the_shortest_head_of_each_field_is_accepted(number):
 
 
 def test_trailing_byte_is_detected():
-    for at in range(5):
+    for at in reversed(range(len(E))):  # Only the length check can detect it in the last entry.
         with pytest.raises(NotCanonical):
             chain.validate_batch(LOG.log_id, [*E[:at], resigned(BAR, payload_of(E[at]) + b"\x00"), *E[at + 1 :]])
 
