@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Callable, Iterator
 
 import pytest
-from hypothesis import settings
+from hypothesis import Phase, settings
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
@@ -19,6 +19,7 @@ from tests.support.settlement.postgres import Server, postgres  # noqa: E402
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
 settings.register_profile("quick", settings.get_profile("default"), max_examples=20)
+settings.register_profile("mutants", settings.get_profile("default"), phases=[Phase.explicit, Phase.generate])
 settings.register_profile("soak", deadline=None, max_examples=2_000, print_blob=True)
 settings.load_profile("default")
 

@@ -4,45 +4,53 @@
 
     make mutants                       # all of them, two at a time
     make mutants ARGS='fork revoked'   # those whose name contains one of these words
+    make mutants ARGS='--jobs 1'
 
 Each file in `tests/mutants` has a rationale, the tests that must kill it, the scenario that detects it or the reason
-why none can (tools/simulated_mutants.py), and a patch::
+why none can, the seed to try first (tools/simulated_mutants.py), and a patch::
 
     Why: Two forks of equal height must show.
     Test: tests/unit/mesh/replication/test_node.py::test_fork_of_equal_height_shows_in_the_digest
     Simulator: couriers-only, equivocator
+    Seed: 2
 
     --- a/mesh/replication/frontier.py
     +++ b/mesh/replication/frontier.py
     @@ ...
 
-All named tests must first pass on an unpatched copy of the tree. Each mutant is then tested in its own copy. The run
-fails if a mutant does not apply, survives, hangs or only breaks an import. Patches are applied without external tools:
-line numbers are ignored, and each hunk must match exactly once.
+All named tests must first pass on an unpatched copy of the tree. Each mutant is then tested in its own copy, up to the
+first failure, so name the likeliest test first. The run fails if a mutant does not apply, survives, hangs, or fails
+inconclusively (tools/mutant_verdict.py). Patches are applied without external tools: line numbers are ignored, and each
+hunk must match exactly once.
 """
 
 from __future__ import annotations
 
 import argparse
+import compileall
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
+from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Final
+
+from tools.mutant_verdict import Verdict, load_verdict
 
 TREE: Final = Path(__file__).resolve().parent.parent
 MUTANTS: Final = TREE / "tests" / "mutants"
 JOBS: Final = 2
-MUTANT_TIMEOUT_S: Final = 240
-COPIED: Final = ("mesh", "reader", "gateway", "tests", "tools", "pyproject.toml")
-_TESTS_FAILED: Final = 1
-"""pytest's exit code for failed tests; others mean that nothing was tested."""
+TIMEOUT_S: Final = 900
+"""Ends a run that hangs. Even a busy machine needs far less."""
+SOURCES: Final = ("mesh", "reader", "gateway", "tools")
 
 
 class BadMutant(Exception):
@@ -68,6 +76,8 @@ class Mutant:
     hunks: tuple[Hunk, ...]
     simulator: str
     """The scenario that detects the fault, or "- " and the reason why none can."""
+    seed: int = 1
+    """The seed that detected it when seeds were last recorded."""
 
 
 def read_mutant(path: Path) -> Mutant:
@@ -77,14 +87,21 @@ def read_mutant(path: Path) -> Mutant:
     why = [text for key, _, text in headers if key == "Why"]
     tests = tuple(text for key, _, text in headers if key == "Test")
     simulator = [text for key, _, text in headers if key == "Simulator"]
+    seeds = [int(text) for key, _, text in headers if key == "Seed" and text.isdecimal()][:1]
     hunks = tuple(_hunks(patch))
-    known = len(why) + len(tests) + len(simulator)
+    known = len(why) + len(tests) + len(simulator) + len(seeds)
     if len(why) != 1 or len(simulator) != 1 or not tests or not hunks or known != len(headers):
         raise BadMutant(
-            f"{path.name}: a mutant has one line `Why:`, lines `Test:`, one line `Simulator:`, an empty line, and a "
-            "patch"
+            f"{path.name}: a mutant has one line `Why:`, lines `Test:`, one line `Simulator:`, an optional line "
+            "`Seed:`, an empty line, and a patch"
         )
-    return Mutant(path.stem, why[0], tests, hunks, simulator[0])
+    return Mutant(path.stem, why[0], tests, hunks, simulator[0], *seeds)
+
+
+def read_mutants(words: Sequence[str] = ()) -> list[Mutant]:
+    """Return the mutants whose name contains one of `words`, or all of them. Raises :class:`BadMutant`."""
+    paths = sorted(MUTANTS.glob("*.patch"))
+    return [read_mutant(path) for path in paths if not words or any(word in path.stem for word in words)]
 
 
 def _hunks(patch: str) -> list[Hunk]:
@@ -110,93 +127,132 @@ def apply(mutant: Mutant, tree: Path) -> None:
         matches = content.count(hunk.before)
         if matches != 1 or hunk.before == hunk.after:
             raise BadMutant(f"{mutant.name}: a hunk matches {matches} times in {hunk.path}; refresh the patch")
+        path.unlink()  # It may be a hard link to the unpatched file.
         path.write_text(content.replace(hunk.before, hunk.after), encoding="utf-8")
 
 
 @dataclass(frozen=True, slots=True)
 class MutantResult:
-    """The result of testing a mutant. `problem` is None if it was killed."""
+    """The outcome for one mutant. `message` is the failure that detected it, or else the problem."""
 
-    name: str
-    seconds: float
-    problem: str | None
-
-
-def copy_tree(destination: Path) -> None:
-    """Copy the source and tests, without caches and fuzz corpora."""
-    for name in COPIED:
-        source = TREE / name
-        if source.is_dir():
-            shutil.copytree(source, destination / name, ignore=shutil.ignore_patterns("__pycache__", "corpus"))
-        else:
-            shutil.copy2(source, destination / name)
+    mutant: Mutant
+    is_detected: bool
+    message: str
+    seed: int | None = None
 
 
-def run_tests(tree: Path, tests: Sequence[str], *options: str) -> subprocess.CompletedProcess[str]:
-    """Run pytest in `tree`, which shadows the installed package, also in subprocesses."""
-    command = [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", *options, *tests]
-    environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONDONTWRITEBYTECODE": "1"}
+@contextmanager
+def snapshot_tree() -> Iterator[Path]:
+    """Yield a compiled copy of the source and tests, so that edits during the run do not affect it."""
+    with tempfile.TemporaryDirectory() as directory:
+        snapshot = Path(directory)
+        shutil.copy2(TREE / "pyproject.toml", snapshot)
+        shutil.copytree(TREE / "tests", snapshot / "tests", ignore=shutil.ignore_patterns("__pycache__", "corpus"))
+        for name in SOURCES:
+            shutil.copytree(TREE / name, snapshot / name)
+            compileall.compile_dir(snapshot / name, quiet=1)
+        yield snapshot
+
+
+def run_python(tree: Path, arguments: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    """Run Python in `tree`, which shadows the installed package, also in subprocesses."""
+    environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONDONTWRITEBYTECODE": ""}
+    command = [sys.executable, *arguments]
     return subprocess.run(
-        command, cwd=tree, env=environment, capture_output=True, text=True, timeout=MUTANT_TIMEOUT_S, check=False
+        command, cwd=tree, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
     )
 
 
-def run_mutant(mutant: Mutant) -> MutantResult:
-    """Apply one mutant to a scratch copy and run its tests."""
-    started = time.monotonic()
+def run_in_copy(snapshot: Path, mutant: Mutant | None, arguments: Sequence[str]) -> Verdict | None:
+    """Run Python in a copy of the snapshot, with `mutant` applied. Return its failure, or None if it succeeded."""
     with tempfile.TemporaryDirectory() as directory:
         tree = Path(directory)
-        copy_tree(tree)
+        shutil.copytree(snapshot, tree, copy_function=os.link, dirs_exist_ok=True)
         try:
-            apply(mutant, tree)
-            process = run_tests(tree, mutant.tests, "-x")
+            if mutant is not None:
+                apply(mutant, tree)
+                for path in (tree / hunk.path for hunk in mutant.hunks):
+                    Path(cache_from_source(str(path))).unlink(missing_ok=True)
+            process = run_python(tree, arguments)
         except BadMutant as error:
-            return MutantResult(mutant.name, 0.0, str(error))
+            return Verdict(False, str(error))
         except subprocess.TimeoutExpired:
-            return MutantResult(mutant.name, time.monotonic() - started, "its tests timed out")
-    problem = None
-    if process.returncode == 0:
-        problem = f"SURVIVED. {mutant.why}"
-    elif process.returncode != _TESTS_FAILED or " failed" not in process.stdout:
-        problem = f"its tests did not run:\n{process.stdout[-2000:]}{process.stderr[-1000:]}"
-    return MutantResult(mutant.name, time.monotonic() - started, problem)
+            return Verdict(False, f"no result within {TIMEOUT_S} s")
+        verdict = load_verdict(tree)
+    if verdict is None and process.returncode:
+        return Verdict(False, f"exit code {process.returncode}:\n{process.stdout[-2000:]}{process.stderr[-1000:]}")
+    return verdict
 
 
-def check_baseline(mutants: Sequence[Mutant]) -> str | None:
-    """Run all named tests on an unpatched copy. Return their output if they fail."""
-    with tempfile.TemporaryDirectory() as directory:
-        copy_tree(Path(directory))
-        tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-        process = run_tests(Path(directory), tests)
+def _pytest(tests: Sequence[str]) -> list[str]:
+    plugins = ("-p", "no:cacheprovider", "-p", "tools.mutant_verdict", "--hypothesis-profile=mutants")
+    return ["-m", "pytest", "-q", "--tb=line", *plugins, *tests]
+
+
+def run_mutant(snapshot: Path, mutant: Mutant) -> MutantResult:
+    """Run a mutant's tests up to the first failure."""
+    verdict = run_in_copy(snapshot, mutant, [*_pytest(mutant.tests), "-x"])
+    if verdict is None:
+        return MutantResult(mutant, False, f"survived. {mutant.why}")
+    if not verdict.is_conclusive:
+        return MutantResult(mutant, False, f"inconclusive: {verdict.message}")
+    return MutantResult(mutant, True, verdict.message)
+
+
+def check_baseline(snapshot: Path, mutants: Sequence[Mutant]) -> str | None:
+    """Run all named tests in the snapshot itself, which also compiles them. Return their output if they fail."""
+    tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
+    process = run_python(snapshot, _pytest(tests))
     return None if process.returncode == 0 else f"without any mutant:\n{process.stdout[-3000:]}{process.stderr[-1000:]}"
 
 
-def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="make mutants ARGS=...", description=__doc__.partition("\n")[0])
+def run_all(check: Callable[[Mutant], MutantResult], mutants: Sequence[Mutant], jobs: int) -> list[MutantResult]:
+    """Check each mutant and print a line about it. Problems are also printed in full, to stderr."""
+
+    def timed(mutant: Mutant) -> tuple[MutantResult, float]:
+        started = time.monotonic()
+        return check(mutant), time.monotonic() - started
+
+    results = []
+    with ThreadPoolExecutor(jobs) as pool:
+        for result, seconds in pool.map(timed, mutants):
+            results.append(result)
+            outcome = "detected" if result.is_detected else "FAILED"
+            seed = "" if result.seed is None else f"seed {result.seed}: "
+            summary = seed + result.message.partition("\n")[0]
+            print(f"{result.mutant.name:<48}{outcome:<9}{seconds:5.1f} s  {summary[:90]}", flush=True)
+    for result in results:
+        if not result.is_detected:
+            print(f"{result.mutant.name}: {result.message}", file=sys.stderr)
+    return results
+
+
+def make_parser(description: str) -> argparse.ArgumentParser:
+    """Return a parser for the arguments that `make mutants` passes to both of its programs."""
+    parser = argparse.ArgumentParser(description=description.partition("\n")[0])
     parser.add_argument("word", nargs="*", help="only mutants whose name contains one of these")
-    filters = parser.parse_args(arguments).word
+    parser.add_argument("--jobs", type=int, default=JOBS, metavar="N", help="check N mutants at a time")
+    return parser
+
+
+def main(arguments: Sequence[str]) -> int:
+    args = make_parser(__doc__).parse_args(arguments)
     try:
-        mutants = [read_mutant(path) for path in sorted(MUTANTS.glob("*.patch"))]
+        mutants = read_mutants(args.word)
     except BadMutant as error:
         print(error, file=sys.stderr)
         return 1
-    mutants = [mutant for mutant in mutants if not filters or any(word in mutant.name for word in filters)]
-    problem = check_baseline(mutants)
-    if problem is not None:
-        print(problem, file=sys.stderr)
+    if not mutants:
+        print("no mutant has such a name", file=sys.stderr)
         return 1
-    problems = []
-    with ThreadPoolExecutor(JOBS) as pool:
-        for result in pool.map(run_mutant, mutants):
-            print(
-                f"{result.name:<48}{'killed' if result.problem is None else 'FAILED':<9}{result.seconds:5.1f} s",
-                flush=True,
-            )
-            if result.problem is not None:
-                problems.append(f"{result.name}: {result.problem}")
-    print(f"{len(mutants) - len(problems)} of {len(mutants)} mutants were killed by a named test")
-    print("\n".join(problems), file=sys.stderr)
-    return 1 if problems or not mutants else 0
+    with snapshot_tree() as snapshot:
+        if (problem := check_baseline(snapshot, mutants)) is not None:
+            print(problem, file=sys.stderr)
+            return 1
+        results = run_all(partial(run_mutant, snapshot), mutants, args.jobs)
+    killed = sum(result.is_detected for result in results)
+    print(f"{killed} of {len(mutants)} mutants were killed by a named test")
+    return 0 if killed == len(mutants) else 1
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
 """Every mutant names the scenario that detects it, and a few quickly detected ones are run here.
 
-`make mutants` runs all of them; experiments/008_mutants_in_the_simulator has a result.
+`make mutants` runs all of them.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +14,7 @@ import pytest
 from mesh.testing.command.packaged import list_packaged
 from mesh.testing.scenario import Adversary, Fault
 from mesh.testing.shell.run import run_shell
-from tools.mutants import MUTANTS, read_mutant
+from tools.mutants import MUTANTS, read_mutant, snapshot_tree
 from tools.simulated_mutants import OUT_OF_SCOPE, detect
 
 PATHS: Final = sorted(MUTANTS.glob("*.patch"))
@@ -40,12 +41,18 @@ def test_mutant_names_an_existing_scenario_or_explains_why_not(path: Path) -> No
     assert set(besides) <= (SHELL if scenario == "shell" else NAMES)
 
 
+@pytest.fixture(scope="module")
+def snapshot() -> Iterator[Path]:
+    with snapshot_tree() as tree:
+        yield tree
+
+
 @pytest.mark.parametrize("name", FOUND_SOON)
 @pytest.mark.full
-def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(name: str) -> None:
-    finding = detect(read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)
-    assert finding.seed is not None
-    assert finding.check == FOUND_SOON[name]
+def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(snapshot: Path, name: str) -> None:
+    result = detect(snapshot, read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)
+    assert result.is_detected, result.message
+    assert result.message.startswith(f"{FOUND_SOON[name]}:")
 
 
 @pytest.mark.parametrize("seed", [1, 2])

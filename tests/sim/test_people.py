@@ -10,9 +10,10 @@ from mesh.testing.people.manager import Remedy
 from mesh.testing.people.search import History, draw_history, run_history, shrink
 from mesh.testing.people.truth import Assertion
 from mesh.testing.people.venue import Layout
+from tools.simulated_mutants import recorded_seeds
 
-MUTANT_SEEDS = (2, 3, 4, 17, 23, 33, 49, 51, 62, 114, 242, 320)
-"""The first seed that detects each mutant with `Simulator: people`. Update them when the episodes change."""
+MUTANT_SEEDS = recorded_seeds("people")
+"""When the episodes change, update them with `python -m tools.simulated_mutants --record`."""
 FULL_SEEDS, BLOCK = 400, 50
 TWO_TILLS = Layout(tills=2, bars=0, ceiling=100_00, copy_cap=150_00)
 DOUBLE_SPEND = (

@@ -9,9 +9,10 @@ from mesh.testing.people.nights.event import Step
 from mesh.testing.people.nights.search import History, draw_history, run_history, shrink
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.views.night.remedies import Remedies
+from tools.simulated_mutants import recorded_seeds
 
-MUTANT_SEEDS = (1, 2, 3, 6, 8, 12, 24, 54, 111, 289, 546, 840)
-"""These include the first seed that detects each mutant with `Simulator: nights`. Update them when episodes change."""
+MUTANT_SEEDS = recorded_seeds("nights")
+"""When the episodes change, update them with `python -m tools.simulated_mutants --record`."""
 FULL_SEEDS, BLOCK = 200, 25
 
 
