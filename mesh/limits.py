@@ -215,7 +215,7 @@ STORE_EPOCHS_MAX: Final = 64
 ACKS_PER_RESPONSE_MAX: Final = 256
 """Even the largest acknowledgements stay within `UPSTREAM_BATCH_BYTES_MAX`."""
 SETTLEMENT_CONNECTIONS_MAX: Final = 64
-"""Unused; kept for programs that import it. The service limits requests (gateway.settlement.admission)."""
+"""Unused; kept for programs that import it. The service limits requests (gateway.settlement.api.admission)."""
 SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX: Final = 4
 """The capacity of each device's `ConnectionLimit`. A gateway needs one connection."""
 HTTP_SILENCE_S_MAX: Final = 30.0

@@ -18,7 +18,7 @@ import apsw
 
 from gateway.backends.journal import BatchJournal
 from gateway.backends.progress import SNAPSHOT_TABLE, find_cursor, record_snapshot, rewind
-from gateway.settlement.database import BUSY_MS, select, transaction
+from gateway.settlement.storage.database import BUSY_MS, select, transaction
 from gateway.upstreams.addresses import display_name
 from mesh.errors import LocalError, StorageError
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement.database import BUSY_MS, select
+from gateway.settlement.storage.database import BUSY_MS, select
 from gateway.upstreams.addresses import display_name
 from mesh.errors import StorageError
 from mesh.redaction import redact

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from gateway.settlement.ledger import Account
-from gateway.settlement.logs import LedgerLog
-from gateway.settlement.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.logs import LedgerLog
+from gateway.settlement.accounting.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
 from mesh.entries.tap_body import decode_tap

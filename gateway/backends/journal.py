@@ -11,7 +11,7 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement.database import select
+from gateway.settlement.storage.database import select
 
 JOURNAL_BATCHES_MAX: Final = 20_000
 """Batches kept per backend. A backend that loses more than this is sent everything again."""

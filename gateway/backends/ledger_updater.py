@@ -16,7 +16,7 @@ import trio
 
 from gateway.backends.local_ledger import LocalLedger, open_local_ledger
 from gateway.forward import Forwarder, LocalHead
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import encode_batch, split_batch

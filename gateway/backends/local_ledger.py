@@ -18,9 +18,9 @@ from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
-from gateway.settlement.database import close, open_database, open_read_only, select, transaction
-from gateway.settlement.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
+from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction
 from gateway.upstreams.addresses import is_sales_key
 from mesh.core.certificate import VenueRoot
 from mesh.entries.transaction import Transaction

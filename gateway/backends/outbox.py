@@ -13,9 +13,8 @@ from typing import Any, Final
 import apsw
 
 from gateway.backends.cursors import Outbox
-from gateway.settlement.database import select
-from gateway.settlement.ledger import Account
-from gateway.settlement.posted_amounts import (
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.posted_amounts import (
     LOSS,
     AdjustmentReason,
     PostedAmount,
@@ -23,7 +22,8 @@ from gateway.settlement.posted_amounts import (
     independent_amount,
     posted_amounts,
 )
-from gateway.settlement.rebuild import TAP_RULES_VERSION
+from gateway.settlement.accounting.rebuild import TAP_RULES_VERSION
+from gateway.settlement.storage.database import select
 from mesh.entries.transaction import Transaction
 
 FIRST_RULES: Final = 2

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import apsw
 
-from gateway.settlement.database import select
+from gateway.settlement.storage.database import select
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 SNAPSHOT_TABLE: Final = """

@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 import apsw
 
 from gateway.backends.sale_event import Evidence, SaleContext
-from gateway.settlement.database import select
-from gateway.settlement.logs import LedgerLog, LedgerLogs
-from gateway.settlement.rows import LedgerRows
+from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
+from gateway.settlement.accounting.rows import LedgerRows
+from gateway.settlement.storage.database import select
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import CATALOGUE

@@ -13,8 +13,8 @@ from hashlib import sha256
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from gateway.backends.event import BackendEvent, event_time, format_time
-from gateway.settlement.logs import LedgerLog
-from gateway.settlement.posted_amounts import POSTING_ID_BYTES, posting_id
+from gateway.settlement.accounting.logs import LedgerLog
+from gateway.settlement.accounting.posted_amounts import POSTING_ID_BYTES, posting_id
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import Entry
 from mesh.entries.payment_methods import PaymentMethod

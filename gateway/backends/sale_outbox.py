@@ -19,9 +19,9 @@ import apsw
 from gateway.backends.cursors import Outbox
 from gateway.backends.sale_context import CONTEXT_TABLES, SaleContextIndex, log_order
 from gateway.backends.sale_event import SaleContext, SaleEvent, build_sale_event, sale_id, sale_revision
-from gateway.settlement.database import select, transaction
-from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
-from gateway.settlement.rows import LedgerRows
+from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs
+from gateway.settlement.accounting.rows import LedgerRows
+from gateway.settlement.storage.database import select, transaction
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.definition import InvalidEntry

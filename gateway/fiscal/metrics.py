@@ -20,7 +20,7 @@ from gateway.fiscal.agent import AgentContext, SystemAgent
 from gateway.fiscal.client import RequestFailure
 from gateway.fiscal.outbox import FiscalSystem
 from gateway.fiscal.sales_source import LedgerSalesSource
-from gateway.settlement.rows import LedgerUnavailable
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from mesh.shell.monitoring.monitor import STARTING, Monitor
 from mesh.shell.monitoring.samples import Metric, Sample
 from mesh.web.http import Response

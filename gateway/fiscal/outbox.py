@@ -18,7 +18,7 @@ import apsw
 
 from gateway.fiscal.client import Answer
 from gateway.fiscal.state import Chain, decode_chain, encode_chain
-from gateway.settlement.fiscal_connection import FiscalLease
+from gateway.settlement.storage.fiscal_connection import FiscalLease
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory

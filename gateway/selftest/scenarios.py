@@ -21,7 +21,7 @@ from typing import Final
 from gateway.selftest.prompts import METHOD_PHRASES, SKIP, OperatorAction, OperatorActionKind, OperatorPrompts
 from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
-from gateway.settlement.stock import ProductStock
+from gateway.settlement.accounting.stock import ProductStock
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError

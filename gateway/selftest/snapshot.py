@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from gateway.settlement.ledger import Account
-from gateway.settlement.posted_amounts import posted_amounts
-from gateway.settlement.stock import ProductStock
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.posted_amounts import posted_amounts
+from gateway.settlement.accounting.stock import ProductStock
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Kind, Lane

@@ -10,7 +10,7 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.settlement.shop import LOOPBACK, SECRET_FILE, read_shop_secrets
+from gateway.settlement.api.shop import LOOPBACK, SECRET_FILE, read_shop_secrets
 from mesh.errors import LocalError
 
 ORDER_PREFIX: Final = "selftest-"

@@ -10,11 +10,12 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement import database, rows
-from gateway.settlement.authorisation import CheckRow
-from gateway.settlement.ledger import AbortRow, Account, PostingLines
-from gateway.settlement.schema import clear_derived_tables, create_missing_tables
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting import rows
+from gateway.settlement.accounting.authorisation import CheckRow
+from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.storage import database
+from gateway.settlement.storage.schema import clear_derived_tables, create_missing_tables
 from mesh.core.certificate import VenueRoot
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError, StorageError
@@ -85,7 +86,7 @@ SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AN
 
 
 class SqliteRows(rows.NoPrefetch):
-    """Implements :class:`gateway.settlement.rows.LedgerRows`, which documents the methods.
+    """Implements :class:`gateway.settlement.accounting.rows.LedgerRows`, which documents the methods.
 
     Some names are kept for API compatibility: `held` selects all rows of a type, `keep` upserts a row, `set_aside`
     lists quarantined entries, and `taken` lists stock movements. "Books" are the postings derived from entries, which

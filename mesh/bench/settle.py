@@ -11,9 +11,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.bench.machine import describe_machine
 from mesh.bench.settle_timing import time_ledgers
 from mesh.bench.settle_traffic import Traffic, backlog_traffic, live_traffic

@@ -11,11 +11,11 @@ from contextlib import ExitStack, closing, contextmanager
 from threading import Barrier
 from typing import Any, Final
 
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.schema import create_ledger
 from gateway.settlement.postgres.transactions import WriterSession
-from gateway.settlement.venue_ledger import VenueLedger
 from mesh.bench.settle_timing import time_ledgers
 from mesh.bench.settle_traffic import Traffic
 from mesh.core.certificate import VenueRoot

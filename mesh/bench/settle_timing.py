@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from gateway.settlement.service import check_signatures
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.api.service import check_signatures
 from gateway.settlement_api import OfferedBatch
 from mesh.bench.settle_traffic import Traffic
 from mesh.errors import LocalError

@@ -12,8 +12,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from gateway.settlement.results import LedgerTotals
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.accounting.results import LedgerTotals
+from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Role

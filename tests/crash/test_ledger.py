@@ -9,7 +9,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from gateway.settlement.rows import LedgerDamaged
+from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation

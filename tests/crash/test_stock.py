@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.rows import OrderRow
+from gateway.settlement.accounting.rows import OrderRow
+from gateway.settlement.accounting.stock import ShopOrderRequest
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import ShopOrderRequest
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from tests.support.factory import Venue

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.fork import prove_fork

@@ -19,7 +19,7 @@ from contextlib import closing
 import apsw
 import pytest
 
-from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.ondisk.make_miscounted_event import ARCHIVE
 from tests.support.processes.event import Event

@@ -11,11 +11,11 @@ from typing import Any, Final
 import apsw
 import pytest
 
-from gateway.settlement.audit import LedgerOutdated, audit
-from gateway.settlement.rebuild import POSTING_RULES_VERSION
-from gateway.settlement.report import ledger_report
-from gateway.settlement.rows import LedgerDamaged
-from gateway.settlement.show import format_ledger
+from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.accounting.rows import LedgerDamaged
+from gateway.settlement.reports.audit import LedgerOutdated, audit
+from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, Fate, simulated_disk

@@ -10,7 +10,7 @@ from typing import Any, Final
 import apsw
 import pytest
 
-from gateway.settlement.rows import LedgerDamaged
+from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import read_certificate

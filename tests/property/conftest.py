@@ -2,7 +2,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from tests.support.settlement.memory_rows import MemoryRows
 from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
 

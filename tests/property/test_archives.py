@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 
-from gateway.settlement.ledger import Account
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
 from mesh.shell.archive.archive import verify_archive, write_archive

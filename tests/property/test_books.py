@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.settlement.report import ledger_report
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.reports.report import ledger_report
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.entry import decode_entry

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.settlement.ledger import Account
-from gateway.settlement.sales_journal import stored_shifts
-from gateway.settlement.takings import compute_takings
-from gateway.settlement.takings_report import takings_fields
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.sales_journal import stored_shifts
+from gateway.settlement.accounting.takings import compute_takings
+from gateway.settlement.reports.takings_report import takings_fields
 from gateway.settlement_api import OfferedBatch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role

@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 
 from gateway.backends.event import BackendEvent
 from gateway.backends.local_ledger import LocalLedger, open_local_ledger
-from gateway.settlement.ledger import Account
-from gateway.settlement.posted_amounts import LOSS, PostedAmount
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.posted_amounts import LOSS, PostedAmount
+from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch
 from tests.support.histories.nights import nights, split_into_batches

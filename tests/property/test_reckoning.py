@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.settlement.report import ledger_report
-from gateway.settlement.service import check_signatures
+from gateway.settlement.api.service import check_signatures
+from gateway.settlement.reports.report import ledger_report
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import encode_batch
 from tests.support.histories.nights import nights, split_into_batches

@@ -18,8 +18,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.settlement.ledger import Account
-from gateway.settlement.report import ledger_report
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.reports.report import ledger_report
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id

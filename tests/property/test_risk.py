@@ -2,8 +2,8 @@
 
 import pytest
 
-from gateway.settlement.report import ledger_report
-from gateway.settlement.show import format_ledger
+from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.show import format_ledger
 from mesh.commands.cases_json import cases_document
 from mesh.commands.cases_text import list_lines, show_lines
 from mesh.core.currency import Currency

@@ -10,8 +10,8 @@ from typing import Final
 
 import pytest
 
-from gateway.settlement.stock import ShopOrderRequest, ShopOrderState
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.accounting.stock import ShopOrderRequest, ShopOrderState
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.entries.stock import Delivery
 from mesh.views.lists.stock import stock_levels_at
 from tests.support.histories.stock import NAMES, Evening

@@ -5,15 +5,14 @@ import subprocess
 import sys
 import threading
 from contextlib import contextmanager
-from pathlib import Path
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry, entry_id, sign_entry
 from mesh.node.member import host_of
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import LOG_KEY_FILE, load_private_key
+from tests.support.paths import TREE
 
-TREE = Path(__file__).resolve().parents[2]
 HOST = "127.0.0.1"
 PATIENCE_S = 120
 _PAYMENT_FORMATS = """

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from gateway.forwarding.epochs import OVERDUE_S
-from gateway.settlement.epochs import SuccessionHandler
+from gateway.settlement.api.epochs import SuccessionHandler
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from gateway.fiscal.outbox import open_outbox_read_only
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.fiscal_connection import FISCAL_ACKS_FILE
+from gateway.settlement.storage.database import DATABASE_FILE
+from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE
 from mesh.core.kinds import Role
 from tests.support.factory import LogWriter
 from tests.support.fiscal.processes import COMPANY, FISCAL, World, world

@@ -19,9 +19,9 @@ import click
 import pytest
 import trio
 
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.report import ledger_report
+from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, SAMPLE_COUNTS, DeviceName, FestivalSize, Sample
 from mesh.bench.festival.run import prepare_festival
 from mesh.bench.festival.startup import ensure_checkpoint

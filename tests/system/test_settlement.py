@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from gateway.settlement import report_process
-from gateway.settlement.app import ServiceEvents, run_settlement
+from gateway.settlement.api.app import ServiceEvents, run_settlement
+from gateway.settlement.reports import report_process
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import (
     NotSettlementService,

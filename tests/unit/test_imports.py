@@ -38,13 +38,8 @@ PURE: Final = tuple(
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
     gateway.fiscal_trial.settings
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
-    gateway.forward gateway.settlement.accounts gateway.settlement.authorisation gateway.settlement.closing
-    gateway.settlement.case_source gateway.settlement.drawers gateway.settlement.holdings gateway.settlement.overview
-    gateway.settlement.sales_journal gateway.settlement.takings gateway.settlement.verification
-    gateway.settlement.ingest gateway.settlement.ledger gateway.settlement.log_contents gateway.settlement.logs
-    gateway.settlement.missing_taps gateway.settlement.online_checks gateway.settlement.posted_amounts
-    gateway.settlement.rebuild gateway.settlement.reissues gateway.settlement.rows gateway.settlement.stock
-    gateway.settlement.venue_ledger mesh.core mesh.device mesh.entries mesh.errors mesh.limits mesh.planning.changes
+    gateway.forward gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits
+    mesh.planning.changes
     mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.figures
     mesh.planning.stolen mesh.redaction mesh.replication mesh.spreadsheets mesh.views reader.bank_cards.caisse_ap
     reader.card reader.display.lines reader.display.panels reader.orders.operations reader.register.escpos

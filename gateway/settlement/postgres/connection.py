@@ -15,8 +15,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 import psycopg
 import trio
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.stalls import UNRESPONSIVE_S, StallDetector
-from gateway.settlement.rows import LedgerUnavailable
 from gateway.upstreams.postgres import parse_postgres_address
 from gateway.upstreams.postgres_connection import InterruptibleConnection, describe_error
 from gateway.upstreams.postgres_hosts import HostConnection

@@ -9,13 +9,13 @@ from typing import Final
 
 import trio
 
-from gateway.settlement.fiscal_connection import FiscalLease, decode_acks, storage_errors_as_unavailable
+from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.lease import LEASE_S, Lease
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import SNAPSHOT
-from gateway.settlement.rows import LedgerRows
+from gateway.settlement.storage.fiscal_connection import FiscalLease, decode_acks, storage_errors_as_unavailable
 from mesh.core.fiscal_mark import FiscalMark
 
 FISCAL_LEASE: Final = "fiscal"
@@ -37,7 +37,7 @@ def write_acks(session: Session, acks: Sequence[FiscalMark]) -> None:
 
 
 class PostgresFiscalConnection:
-    """Implements :class:`gateway.settlement.fiscal_connection.FiscalConnection`. Reconnects after a failure."""
+    """Implements :class:`gateway.settlement.storage.fiscal_connection.FiscalConnection`. Reconnects after a failure."""
 
     def __init__(self, database: VenueDatabase, *, allows_read_only: bool = False) -> None:
         self._new_session = partial(Session, database, allows_read_only=allows_read_only)

@@ -19,9 +19,9 @@ from typing import Any, Final, NoReturn
 import trio
 from psycopg.types.json import Jsonb
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import LoginRefused, Session, VenueDatabase
 from gateway.settlement.postgres.schema import create_ledger, has_ledger
-from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import LocalError, StorageError
 
 LEASE_S: Final = 10.0

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.settlement.database import BACKUP_EPOCH
+from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.accounting.rows import RulesRow
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.transactions import WriterSession
-from gateway.settlement.rebuild import POSTING_RULES_VERSION
-from gateway.settlement.rows import RulesRow
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.storage.database import BACKUP_EPOCH
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from gateway.settlement.ledger import Account
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS
 from gateway.settlement.postgres import arrays
 from gateway.settlement.postgres.connection import Row, Session
-from gateway.settlement.rows import SUMMED_ACCOUNTS
 
 
 class Lookup:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from operator import itemgetter
 from typing import Any, Final
 
-from gateway.settlement.rows import EntryRange
+from gateway.settlement.accounting.rows import EntryRange
 
 _SEQ: Final = itemgetter(1)
 

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final, NamedTuple
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.lease import LEASE_S
 from gateway.settlement.postgres.schema import LEDGER_TABLES, create_tables, has_ledger
 from gateway.settlement.postgres.transactions import LOCK_TABLES, WRITE, WRITE_SETTINGS
-from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import LocalError
 
 _SETTINGS: Final = """

@@ -13,9 +13,9 @@ from functools import cached_property, partial
 from itertools import count, islice, repeat
 from typing import Any, Final, TypeVar
 
-from gateway.settlement import rows
-from gateway.settlement.authorisation import CheckRow
-from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from gateway.settlement.accounting import rows
+from gateway.settlement.accounting.authorisation import CheckRow
+from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
 from gateway.settlement.postgres import queries
 from gateway.settlement.postgres import write_buffer as tables
 from gateway.settlement.postgres.connection import Row, Session
@@ -49,7 +49,7 @@ _TABLES: Final[dict[type, tuple[tables.Table, str]]] = {
 
 
 class PostgresRows:
-    """Implements :class:`gateway.settlement.rows.LedgerRows`. Writing needs a `WriterSession`."""
+    """Implements :class:`gateway.settlement.accounting.rows.LedgerRows`. Writing needs a `WriterSession`."""
 
     def __init__(self, session: Session) -> None:
         self._session = session

@@ -6,9 +6,9 @@ import secrets
 from importlib.resources import files
 from typing import Final
 
-from gateway.settlement.database import WrongVenue
+from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.postgres.connection import Session
-from gateway.settlement.rows import LedgerDamaged
+from gateway.settlement.storage.database import WrongVenue
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError
 

@@ -10,8 +10,8 @@ from typing import Final
 
 import trio
 
-from gateway.settlement.contacts import ContactLog, decode_contacts, encode_contacts
-from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
@@ -22,9 +22,9 @@ from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import Snapshot, WriterSession
 from gateway.settlement.postgres.transfer import export_ledger
-from gateway.settlement.rows import LedgerRows, LedgerUnavailable
-from gateway.settlement.store import ActiveLedger
-from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement.storage.contacts import ContactLog, decode_contacts, encode_contacts
+from gateway.settlement.storage.database import DATABASE_FILE
+from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.monitoring.monitor import Monitor
@@ -33,7 +33,7 @@ SETTLEMENT_LEASE: Final = "settlement"
 
 
 class PostgresStore:
-    """Implements :class:`gateway.settlement.store.LedgerStore`."""
+    """Implements :class:`gateway.settlement.storage.store.LedgerStore`."""
 
     kind = "postgresql"
 

@@ -14,9 +14,9 @@ from typing import Final
 
 from psycopg import sql
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.schema import LEDGER_TABLES
-from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import StorageError, TapmeshError
 
 SNAPSHOT: Final = "REPEATABLE READ READ ONLY"

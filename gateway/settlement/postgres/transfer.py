@@ -11,11 +11,11 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement import database
-from gateway.settlement.backups import finish_backup, new_backup_file
 from gateway.settlement.postgres.connection import Row, Session
 from gateway.settlement.postgres.schema import LEDGER_TABLES
-from gateway.settlement.schema import create_missing_tables
+from gateway.settlement.storage import database
+from gateway.settlement.storage.backups import finish_backup, new_backup_file
+from gateway.settlement.storage.schema import create_missing_tables
 from mesh.errors import StorageError
 
 _COLUMNS: Final = """

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.bench.authors import Commit, OpenLog
 from mesh.core.certificate import VenueRoot

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from gateway.settlement.ledger import Account
+from gateway.settlement.accounting.ledger import Account
 from mesh.core.chain import parse_genesis
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from gateway.settlement.ledger import Account
+from gateway.settlement.accounting.ledger import Account
 from mesh.core.kinds import Lane, Operation, Role
 from mesh.entries.wristband_record import WristbandRecord, record_hash
 from mesh.testing.venue_sim.attendee import Attendee

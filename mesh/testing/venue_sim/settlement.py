@@ -22,11 +22,11 @@ from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.sender import ServiceUnreachable as UnreachableNotice
-from gateway.settlement.backups import back_up
-from gateway.settlement.epochs import DuplicateService, SuccessionHandler
-from gateway.settlement.results import HeadState
-from gateway.settlement.service import build_acknowledgement, build_batch, find_bad_signatures, sign_decision
+from gateway.settlement.accounting.results import HeadState
+from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
+from gateway.settlement.api.service import build_acknowledgement, build_batch, find_bad_signatures, sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.backups import back_up
 from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
 from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import split_batch

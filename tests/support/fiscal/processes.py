@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.system.runtime import SYSTEM_RUNTIME

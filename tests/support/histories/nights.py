@@ -9,7 +9,7 @@ from typing import Final
 
 from hypothesis import strategies as st
 
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.api.service import find_bad_signatures
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import BadSignature
 from mesh.core.kinds import Kind, Lane, Operation, Role

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from click.testing import CliRunner
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
 from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch

@@ -15,7 +15,7 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import replace
 
-from gateway.settlement.service import build_batch, sign_decision
+from gateway.settlement.api.service import build_batch, sign_decision
 from gateway.settlement_api import OfferedBatch
 from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis, validate_batch

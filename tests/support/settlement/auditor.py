@@ -13,7 +13,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
-from gateway.settlement.service import find_bad_signatures
+from gateway.settlement.api.service import find_bad_signatures
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, parse_genesis
 from mesh.core.entry import Entry, decode_entry

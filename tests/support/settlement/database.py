@@ -4,12 +4,12 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import create_ledger
 from gateway.settlement.postgres.transactions import Snapshot, WriterSession
-from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
 from tests.support.factory import LogWriter, Venue, Wristband

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
-from gateway.settlement import rows
-from gateway.settlement.authorisation import CheckRow
-from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from gateway.settlement.accounting import rows
+from gateway.settlement.accounting.authorisation import CheckRow
+from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
 from mesh.entries.transaction import Transaction
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.lists.stock import StockMovement
@@ -28,7 +28,7 @@ KEY_FIELDS = {
 
 
 class MemoryRows(rows.NoPrefetch):
-    """Implements :class:`gateway.settlement.rows.LedgerRows`."""
+    """Implements :class:`gateway.settlement.accounting.rows.LedgerRows`."""
 
     def __init__(self) -> None:
         self.epoch = b"in memory only.."

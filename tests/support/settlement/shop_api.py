@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.service import SettlementService
-from gateway.settlement.shop import ShopApi
+from gateway.settlement.api.service import SettlementService
+from gateway.settlement.api.shop import ShopApi
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Role
 from tests.support.factory import Venue

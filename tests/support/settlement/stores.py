@@ -5,12 +5,12 @@ import tempfile
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.schema import create_ledger
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.shell.service.settings import SETTINGS_FILE
 
 _LEDGER_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = '{schema}' AND tablename NOT IN ('store', 'lease')"

@@ -12,8 +12,8 @@ from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.sender import Sender
 from gateway.forwarding.settlement import DeviceLogs
-from gateway.settlement.app import ServiceEvents, run_settlement
-from gateway.settlement.backups import back_up
+from gateway.settlement.api.app import ServiceEvents, run_settlement
+from gateway.settlement.storage.backups import back_up
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role

@@ -9,9 +9,9 @@ from gateway.fiscal.exclusion import UNVERIFIED_SYSTEMS, exclude_other_machines
 from gateway.fiscal.outbox import FiscalSystem, open_outbox
 from gateway.fiscal.service import make_client_factory
 from gateway.fiscal.state import Chain
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
-from gateway.settlement.rows import LedgerUnavailable
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ import pytest
 from gateway.fiscal.export import BadExport, build_export, check_export
 from gateway.fiscal.outbox import ProcessedSale, open_outbox
 from gateway.fiscal.state import Chain
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import Order, SaleBody

@@ -11,9 +11,9 @@ import pytest
 
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.sales_source import LedgerSalesSource
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.rows import LedgerUnavailable
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.payment_methods import PaymentMethod

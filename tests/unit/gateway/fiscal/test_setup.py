@@ -10,8 +10,8 @@ import trio
 from gateway.fiscal import service, setup
 from gateway.fiscal.company import EXAMPLE
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS
-from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.version import VERSION
 from tests.support.factory import Venue
 from tests.support.fiscal.account import Account, PowerCut

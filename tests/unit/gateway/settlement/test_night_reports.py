@@ -11,12 +11,12 @@ import pytest
 import trio
 
 from gateway.settlement import checkpoint
+from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.checkpoint import VIEWS_FILE, keep_checkpoint, refresh_checkpoint
-from gateway.settlement.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.holdings import LedgerHoldings
-from gateway.settlement.show import format_ledger
+from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.heartbeat import Heartbeat
 from mesh.entries.night import EVERY_NIGHT, WriteOffBody

@@ -7,11 +7,11 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.settlement.audit import audit
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.ingest import LedgerIngest
-from gateway.settlement.ledger import Account
+from gateway.settlement.accounting.ingest import LedgerIngest
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.reports.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.commands.cases import cases
 from mesh.commands.venue import venue as venue_command
 from mesh.core.kinds import Role

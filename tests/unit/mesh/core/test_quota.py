@@ -8,11 +8,11 @@ import pytest
 
 from gateway.forward import Forwarder, LocalHead, SentBatch
 from gateway.forwarding.acknowledgements import AcknowledgementBudget
-from gateway.settlement.audit import audit
-from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.report import ledger_report
-from gateway.settlement.show import format_ledger
+from gateway.settlement.reports.audit import audit
+from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import BatchStatus, HeadsResponse, OfferedBatch, decode_heads, encode_heads
 from mesh import limits
 from mesh.core.kinds import Kind, Lane
@@ -166,7 +166,7 @@ def test_overfull_bucket_is_split_into_valid_frames():
 
 
 def test_full_heads_response_omits_logs_of_the_largest_device(ledger, monkeypatch):
-    monkeypatch.setattr("gateway.settlement.usage.UPSTREAM_BATCH_BYTES_MAX", 500)
+    monkeypatch.setattr("gateway.settlement.accounting.usage.UPSTREAM_BATCH_BYTES_MAX", 500)
     honest = [LogWriter(BAR, number=number) for number in range(3)]
     offer(ledger, *flood(30), *honest)
     assert {log.log_id for log in honest} < {log.log_id for log in ledger.heads()}
@@ -184,7 +184,7 @@ def test_gateway_retries_refused_logs_after_all_others(ledger, monkeypatch):
 
 
 def test_online_authorisations_are_limited_per_device(ledger, monkeypatch):
-    monkeypatch.setattr("gateway.settlement.online_checks.CHECKS_PER_DEVICE_MAX", 1)
+    monkeypatch.setattr("gateway.settlement.accounting.online_checks.CHECKS_PER_DEVICE_MAX", 1)
     till, bands = LogWriter(OTHER), [Wristband(VENUE, number) for number in range(3)]
     for number, (device, band) in enumerate(zip((FAULTY, FAULTY, BAR), bands, strict=True)):
         written = band.issue(till, 100).written

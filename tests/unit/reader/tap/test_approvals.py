@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from gateway.settlement import ingest
+from gateway.settlement.accounting import ingest
 from mesh.core.approval import parse_approval
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import Limit

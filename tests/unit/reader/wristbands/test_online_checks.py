@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.service import sign_decision
+from gateway.settlement.api.service import sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
@@ -197,7 +197,7 @@ def test_check_requests_need_a_selling_role_and_are_bounded(office, monkeypatch)
     courier = LogWriter(office.venue.device("courier", Role.COURIER), Lane.CONTROL)
     office.settle(office.till)
     assert office.verdict(office.check(office.band, courier)) is None
-    monkeypatch.setattr("gateway.settlement.online_checks.CHECKS_PER_LOG_MAX", 1)
+    monkeypatch.setattr("gateway.settlement.accounting.online_checks.CHECKS_PER_LOG_MAX", 1)
     other = Wristband(office.venue, 2)
     other.issue(office.till, 100)
     office.settle(office.till)

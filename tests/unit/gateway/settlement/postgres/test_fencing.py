@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from gateway.settlement.database import WrongVenue
+from gateway.settlement.accounting.rows import LedgerDamaged, LedgerUnavailable
 from gateway.settlement.postgres.connection import Session
 from gateway.settlement.postgres.schema import create_ledger, has_ledger
-from gateway.settlement.rows import LedgerDamaged, LedgerUnavailable
+from gateway.settlement.storage.database import WrongVenue
 from mesh.errors import LocalError
 from tests.support.processes.programs import eventually
 from tests.support.settlement.database import Database, database, upload

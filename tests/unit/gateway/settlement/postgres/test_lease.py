@@ -5,9 +5,9 @@ from contextlib import AsyncExitStack, closing
 import pytest
 import trio
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.lease import LEASE_S, RENEW_S, Lease
-from gateway.settlement.rows import LedgerUnavailable
 from mesh.errors import LocalError
 
 EXPIRE = "UPDATE {schema}.lease SET expires = now() - interval '1 s'"

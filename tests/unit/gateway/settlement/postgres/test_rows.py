@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.settlement import database
+from gateway.settlement.accounting.rows import LogRow, OrderRow, QuarantineRow
+from gateway.settlement.accounting.stock import ShopOrderState
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.range_cache import RangeCache
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import create_ledger
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.postgres.transfer import export_ledger, import_ledger
-from gateway.settlement.rows import LogRow, OrderRow, QuarantineRow
 from gateway.settlement.sqlite_store import SqliteRows
-from gateway.settlement.stock import ShopOrderState
+from gateway.settlement.storage import database
 from mesh.entries.transaction import Transaction
 from mesh.views.lists.stock import StockMovement
 

@@ -7,12 +7,12 @@ from contextlib import closing, nullcontext
 import pytest
 import trio
 
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres import connection, stalls
 from gateway.settlement.postgres.connection import Session
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.store import PostgresStore
 from gateway.settlement.postgres.transactions import Snapshot
-from gateway.settlement.rows import LedgerUnavailable
 from tests.support.processes.programs import eventually
 from tests.support.settlement.database import VENUE, Database, database, upload
 from tests.support.settlement.postgres import postgres

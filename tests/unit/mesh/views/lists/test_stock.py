@@ -11,12 +11,12 @@ from pathlib import Path
 import apsw
 import pytest
 
-from gateway.settlement.audit import audit
-from gateway.settlement.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.accounting.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.reports.audit import audit
+from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
-from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
-from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.codec import encode
 from mesh.core.currency import Currency
@@ -254,7 +254,7 @@ def test_cancellation_may_arrive_before_its_order(ledger: SqliteLedger) -> None:
 def test_shop_is_refused_with_a_reason_once_there_are_too_many_orders(
     ledger: SqliteLedger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.settlement.stock.SHOP_ORDERS_MAX", 1)
+    monkeypatch.setattr("gateway.settlement.accounting.stock.SHOP_ORDERS_MAX", 1)
     stocked(ledger, beers=9)
     first = ShopOrderRequest("web-1", "Bar A", "Beer", 1)
     ledger.order(first)

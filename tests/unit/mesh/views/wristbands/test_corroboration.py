@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.report import ledger_report, suspect_device_warning
-from gateway.settlement.results import ImplicatedDevice
+from gateway.settlement.accounting.results import ImplicatedDevice
+from gateway.settlement.reports.report import ledger_report, suspect_device_warning
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch

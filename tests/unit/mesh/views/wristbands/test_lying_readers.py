@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from gateway.settlement.ledger import Account
+from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch

@@ -1,0 +1,1 @@
+"""The ledger's rules and queries, independent of its storage. No I/O. Start with `ledger`, then `venue_ledger`."""

@@ -1,0 +1,163 @@
+"""Maintains the stored postings of every wristband.
+
+Fast path: a wristband whose taps are all valid is stored as running sums, plus a fingerprint per tap. An independent
+new tap (`ledger.is_independent`) is added to the sums, at a cost that does not grow with the
+ledger. Any other change marks the wristband dirty, and it is recomputed from all its taps. A wristband with an invalid
+tap, a double spend or a reimbursement is stored as individual posting lines.
+
+An overdraft is a loss, or in suspense while entries are missing. Later entries can change which, so overdrafts are
+classified only when totals are requested.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from gateway.settlement.accounting import ledger
+from gateway.settlement.accounting.authorisation import tap_minor_max
+from gateway.settlement.accounting.ingest import LedgerIngest
+from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.online_checks import OnlineCheckTable
+from gateway.settlement.accounting.reissues import ReissueTracker
+from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
+from mesh.core.kinds import Operation
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
+
+PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
+"""Receives the new independent taps by wristband, and the wristbands that were recomputed."""
+_COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
+_OVERDRAFTS_EXAMINED_MAX: Final = 16
+"""Overdrawn wristbands that one upload recomputes, to find and announce a double spend at a missing tap. In a backlog
+most overdrafts are top-ups that come later, and the next tap of a copy brings its wristband up again.
+"""
+
+
+class WristbandAccounts:
+    """Posts the changes collected by `LedgerIngest` in the open transaction, and reads balances."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest, checks: OnlineCheckTable) -> None:
+        self._rows = rows
+        self._logs = logs
+        self._ingest = ingest
+        self._checks = checks
+        self._reissues = ReissueTracker(rows, logs, checks.wristbands())
+        self.on_posted: PostedCallback | None = None
+        """Called inside the posting transaction."""
+
+    # -- Writing ---------------------------------------------------------------------------------------------------
+
+    def post_pending(self) -> None:
+        """Post everything ingested since the last call."""
+        new = {} if self.on_posted is None else dict(self._ingest.new_taps)
+        self.add_new_taps()
+        recomputed = self._ingest.dirty if self.on_posted is None else self._ingest.dirty.copy()
+        self.recompute_dirty()
+        if self.on_posted is not None:
+            independent = {wristband: taps for wristband, taps in new.items() if wristband not in recomputed}
+            self.on_posted(independent, recomputed)
+        self._ingest.aborted_records.clear()
+
+    def add_new_taps(self) -> None:
+        """Add independent new taps to the running sums. Mark the wristbands of all other new taps dirty."""
+        ingest, dirty, checked = self._ingest, self._ingest.dirty, self._checks.wristbands()
+        ingest.invalidate_aborted_taps()
+        dirty.update(wristband for wristband in ingest.new_taps if wristband in checked or wristband in ingest.claims)
+        wristbands = sorted(ingest.new_taps.keys() - dirty)
+        stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
+        added: list[WristbandSums] = []
+        overdrafts = 0
+        for wristband in wristbands:
+            _, sums, fingerprints = stored.get(wristband) or (wristband, [0] * len(SUMMED_ACCOUNTS), b"")
+            if fingerprints is None:
+                dirty.add(wristband)
+                continue
+            for tx in ingest.new_taps[wristband]:
+                if not ledger.is_independent(tx, fingerprints, ingest.aborts):
+                    dirty.add(wristband)
+                    break
+                contra, debit = ledger.contra_line(tx)
+                sums[_COLUMN[contra]] += debit
+                sums[0] -= debit  # Column 0 is card liability.
+                fingerprints += ledger.tap_fingerprint(tx)
+            else:
+                if sums[0] > 0 and overdrafts < _OVERDRAFTS_EXAMINED_MAX:
+                    overdrafts += 1
+                    dirty.add(wristband)
+                else:
+                    added.append((wristband, sums, fingerprints))
+        self._rows.write_sums(added)
+        ingest.new_taps.clear()
+
+    def recompute_dirty(self) -> None:
+        """Recompute the postings and online check decisions of all dirty wristbands."""
+        dirty, checked = self._ingest.dirty, self._checks.wristbands()
+        cap_minor = tap_minor_max(self._logs.document.document())
+        for wristband in self._rows.prefetch_taps(sorted(dirty | self._reissues.successors(dirty))):
+            transactions = self._transactions(wristband)
+            postings = self._compute_postings(wristband, transactions)
+            self._write(wristband, transactions, postings)
+            if wristband in checked or postings.account.conflicts:
+                self._checks.update_decisions(
+                    wristband,
+                    transactions,
+                    postings.account,
+                    has_gaps=postings.has_holes,
+                    is_reissued_twice=self._reissues.is_reissued_twice(wristband, self.account, self._transactions),
+                    tap_minor_max=cap_minor,
+                )
+        dirty.clear()
+
+    def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
+        sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
+        if postings.is_plain:
+            fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
+            for (_, account), amount in postings.lines.items():
+                sums[_COLUMN[account]] += amount
+        lines = {} if postings.is_plain else postings.lines
+        self._rows.write_books((wristband, sums, fingerprints), lines, postings.conflicts)
+
+    # -- Reading ---------------------------------------------------------------------------------------------------
+
+    def accounts(self) -> dict[ledger.Account, int]:
+        """Return the balance of every ledger account."""
+        accounts = dict.fromkeys(ledger.Account, 0) | self._rows.balances()
+        overdrafts = dict(self._rows.debtors())
+        for wristband in self._rows.prefetch_taps(overdrafts):
+            target = ledger.overdraft_account(
+                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap
+            )
+            accounts[target] += overdrafts[wristband]
+            accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]
+        return accounts
+
+    def account(self, wristband: bytes) -> WristbandAccount:
+        """Compute a wristband's account from all its taps."""
+        return self._compute_postings(wristband, self._transactions(wristband)).account
+
+    def history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
+        """Return a wristband's transactions and the postings computed from them."""
+        transactions = self._transactions(wristband)
+        return transactions, self._compute_postings(wristband, transactions)
+
+    def disputed(self) -> list[bytes]:
+        """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
+        with_gaps = self._rows.unexplained_cards(BLANK, MOVED_AWAY, ENTRY_SEQ_MAX)
+        return sorted({*self._rows.irregular_cards(), *self._ingest.claims, *with_gaps})
+
+    def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
+        """Return the reimbursement claims and managers' decisions, sorted by wristband."""
+        return sorted(self._ingest.claims.items())
+
+    def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
+        ingest, rules = self._ingest, self._logs.rules_version()
+        claims = ingest.claims.get(wristband, ())
+        return ledger.compute_postings(transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules)
+
+    def _transactions(self, wristband: bytes) -> list[Transaction]:
+        logs = self._logs.contexts
+        taps = [Transaction._make((*tx[:8], logs[tx.log].author.key_id, b"")) for tx in self._rows.taps(wristband)]
+        # The id of a voided sale is stored only in the void's entry. Voids are rare, so reading it is cheap.
+        return [tx._replace(voided=self._logs.tap(tx).about) if tx.operation == Operation.VOID else tx for tx in taps]

@@ -1,0 +1,96 @@
+"""Read-only queries for the end-of-night report: caps, losses, reimbursements and reused vouchers."""
+
+from __future__ import annotations
+
+from dataclasses import astuple
+
+from gateway.settlement.accounting.accounts import WristbandAccounts
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.results import PostedLoss, PostedReimbursement, ReusedVoucher, VoucherSale
+from gateway.settlement.accounting.rows import LedgerRows
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.entries.tap_body import decode_taps
+from mesh.entries.tap_validation import validate_taps
+from mesh.views.register.voucher_number import group_digits
+from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
+from mesh.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.views.wristbands.caps import CapViolation, TillTotalsView
+from mesh.views.wristbands.losses import LossReason, explain_losses
+
+
+def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
+    """Return the top-up and payout caps that devices exceeded. Empty without a venue configuration."""
+    config = logs.document.document()
+    if config is None:
+        return []
+    cash = TillTotalsView()
+    for log in logs.by_id.values():
+        if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles:
+            entries = [decode_entry(data) for _, data in rows.entries(log.number)]
+            taps = [entry for entry in entries if entry.kind == Kind.TAP]
+            decoded = decode_taps([entry.body for entry in taps])
+            cash.open_log(log.log_id, log.certificate)
+            cash.fold(log.log_id, [entry.id for entry in taps], decoded, validate_taps(decoded, log.context.author))
+    return cash.beyond(config.caps, config.limits.period)
+
+
+def list_losses(rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs) -> list[PostedLoss]:
+    """Return the items of the loss and suspense accounts with their reasons, largest first."""
+    names = {log.number: log.certificate.name for log in logs.by_id.values()}
+    losses = []
+    for wristband in rows.prefetch_taps({*rows.irregular_cards(), *(wristband for wristband, _ in rows.debtors())}):
+        transactions, postings = accounts.history(wristband)
+        in_suspense = [tx for tx in transactions if (tx.entry_id, Account.SUSPENSE) in postings.lines]
+        for loss in explain_losses(
+            postings.account, in_suspense, lambda log: logs.contexts[log].is_revoked, has_gaps=postings.has_holes
+        ):
+            if loss.reason is not LossReason.REIMBURSEMENT:  # `list_reimbursements` has more detail.
+                devices = tuple(sorted({names[log] for log in loss.logs}))
+                losses.append(PostedLoss(loss.account, loss.reason, loss.amount_minor, wristband, devices))
+    return sorted(losses, key=lambda loss: (-abs(loss.amount_minor), astuple(loss)))
+
+
+def list_reimbursements(
+    rows: LedgerRows, accounts: WristbandAccounts, logs: LedgerLogs, limit: int
+) -> list[PostedReimbursement]:
+    """Return the reimbursements paid to owners of cloned wristbands, sorted by wristband."""
+    names = {log.number: log.certificate.name for log in logs.by_id.values()}
+    reimbursements = []
+    for wristband in rows.prefetch_taps(dict(accounts.claims())):
+        account = accounts.account(wristband)
+        for paid in sorted(paid for paid in account.borne if not paid.is_top_up):
+            named = (tx for tx in account.history if tx.tap_id == paid.tap_id)
+            first = min(named, key=lambda tx: tx.consumed != paid.consumed)
+            branch = walk_branch(first, index_by_record_read(account.history))
+            purchase = next((tx for tx in branch if tx.delta_minor < 0), first)
+            till, bar = logs.contexts[paid.log].log_id, names[purchase.log]
+            reimbursements.append(
+                PostedReimbursement(
+                    wristband, paid.amount_minor, names[paid.log], till, paid.seq, bar, purchase.amount_minor
+                )
+            )
+    return reimbursements[:limit]
+
+
+def vouchers_used_twice(rows: LedgerRows, logs: LedgerLogs) -> list[ReusedVoucher]:
+    """Return the vouchers that paid for more than one sale, sorted by number."""
+    vouchers = VouchersView(logs.trust)
+    for log in logs.by_id.values():
+        for entry_id, data in rows.entries(log.number) if log.lane is Lane.MONEY else ():
+            if (
+                VOUCHER_TENDER_PREFIX in data
+                and (entry := decode_entry(data)).kind == Kind.SALE
+                and log.certificate.roles & SELLING
+            ):
+                vouchers.add(log.log_id, entry.seq, entry_id, entry.time_ms, entry.body)
+
+    def describe(use: Redemption) -> VoucherSale:
+        register = logs.by_id[use.log_id].certificate
+        return VoucherSale(register.name, use.receipt, use.amount_minor, use.time_ms, register.receipt_id(use.receipt))
+
+    return [
+        ReusedVoucher(group_digits(number.decode()), tuple(map(describe, uses)))
+        for number, uses in vouchers.used_twice().items()
+    ]

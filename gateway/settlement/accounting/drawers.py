@@ -1,0 +1,110 @@
+"""The cash drawers of all registers, as the office sees them: in text and as JSON fields. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+
+from gateway.settlement.accounting.results import TillCash
+from gateway.settlement.accounting.takings import ShiftTotals, TakingsReport
+from mesh.entries.payment_methods import PaymentMethod
+
+
+def register_drawers(report: TakingsReport) -> Iterator[tuple[TillCash, Sequence[ShiftTotals]]]:
+    """Yield the cash movements and the shifts of each register that handled cash or top-ups, sorted by name."""
+    for register, group in groupby(report.shifts, lambda shift: shift.register):
+        if shifts := [shift for shift in group if _has_drawer(shift)]:
+            days = [shift.day for shift in shifts]
+            cash = [day.tenders[PaymentMethod.CASH] for day in days]
+            totals = TillCash(
+                register.name,
+                register.serial,
+                taken_minor=sum(day.drawer.top_ups_minor for day in days),
+                paid_out_minor=sum(day.drawer.paid_out_minor for day in days),
+                sales_minor=sum(paid.in_minor - paid.back_minor for paid in cash),
+                rounding_minor=sum(day.drawer.rounding_minor for day in days),
+                put_in_minor=sum(day.drawer.put_in_minor for day in days),
+                taken_out_minor=sum(amount for day in days for amount, _ in day.drawer.taken_out),
+                card_top_ups_minor=sum(day.card_top_ups_minor for day in days),
+            )
+            yield totals, shifts
+
+
+def _has_drawer(shift: ShiftTotals) -> bool:
+    day, drawer, cash = shift.day, shift.day.drawer, shift.day.tenders[PaymentMethod.CASH]
+    amounts = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor, drawer.taken_out)
+    return shift.signed is not None or any((*amounts, cash.in_minor, cash.back_minor, day.card_top_ups_minor))
+
+
+def drawer_lines(report: TakingsReport, money: Callable[[int], str]) -> Iterator[str]:
+    """Yield each drawer's net cash, followed by the expected and counted cash of each of its shifts."""
+    for till, shifts in register_drawers(report):
+        parts = (
+            (till.sales_minor, "sold for cash"),
+            (till.rounding_minor, "rounding"),
+            (till.put_in_minor, "put in"),
+            (till.taken_out_minor, "taken out"),
+        )
+        others = "".join(f", {money(amount)} {label}" for amount, label in parts if amount)
+        by_card = f"; {money(till.card_top_ups_minor)} topped up by card" if till.card_top_ups_minor else ""
+        taken, paid_out = money(till.taken_minor), money(till.paid_out_minor)
+        yield f"  {till.name}: {money(till.box_minor)} ({taken} taken, {paid_out} paid out{others}{by_card})"
+        for shift in shifts:
+            yield from _shift_lines(shift, money)
+
+
+def _shift_lines(shift: ShiftTotals, money: Callable[[int], str]) -> Iterator[str]:
+    day, signed, drawer = shift.day, shift.signed, shift.day.drawer
+    expected = f"float {money(drawer.float_minor)}, expected {money(day.expected_minor)}"
+    if signed is None:
+        yield f"    not counted yet: {expected}"
+    else:
+        counted, difference = money(drawer.counted_minor or 0), money(day.difference_minor or 0)
+        yield f"    Z {signed.z}: {expected}, counted {counted}, difference {difference}"
+        if day.signed_after_restore:
+            yield "      signed after a restore, without some earlier entries: these figures include them"
+        if not day.ties_out(signed):
+            yield (
+                f"      its entries here do not match its Z report, which expected {money(signed.expected_minor)}: "
+                "some may not have arrived"
+            )
+    if drawer.opening_difference_minor is not None:
+        yield (
+            f"      {money(drawer.before_float_minor)} moved between the previous count of "
+            f"{money(drawer.carried_minor)} and the float: opening difference {money(drawer.opening_difference_minor)}"
+        )
+
+
+def drawer_fields(report: TakingsReport) -> list[dict[str, object]]:
+    """Return the `cash` list of the JSON report."""
+    return [
+        {
+            "device": till.name,
+            "serial": str(till.serial),
+            "taken_minor": till.taken_minor,
+            "paid_out_minor": till.paid_out_minor,
+            "sales_minor": till.sales_minor,
+            "rounding_minor": till.rounding_minor,
+            "put_in_minor": till.put_in_minor,
+            "taken_out_minor": till.taken_out_minor,
+            "box_minor": till.box_minor,
+            "card_top_ups_minor": till.card_top_ups_minor,
+            "shifts": [_shift_fields(shift) for shift in shifts],
+        }
+        for till, shifts in register_drawers(report)
+    ]
+
+
+def _shift_fields(shift: ShiftTotals) -> dict[str, object]:
+    day = shift.day
+    return {
+        "z": None if shift.signed is None else shift.signed.z,
+        "opened_ms": day.opened_ms,
+        "closed_ms": day.closed_ms or None,
+        "float_minor": day.drawer.float_minor,
+        "opening_difference_minor": day.drawer.opening_difference_minor,
+        "expected_minor": day.expected_minor,
+        "counted_minor": day.drawer.counted_minor,
+        "difference_minor": day.difference_minor,
+        "ties_out": day.ties_out(shift.signed),
+    }

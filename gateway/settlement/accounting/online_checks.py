@@ -1,0 +1,234 @@
+"""Stores readers' online check requests with their current decisions.
+
+A check is decided in the transaction that stores the request or the entries that it was waiting for, and again whenever
+its wristband is recomputed. An unchanged decision keeps its exact bytes. A decision is not updated to SPENT, because
+the reader no longer needs it by then.
+
+A granted approval (:mod:`mesh.core.approval`) is never decided again. It reserves its amount until its tap arrives or
+it is released, which makes it SPENT.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from itertools import takewhile
+
+from gateway.settlement.accounting.authorisation import (
+    CheckDecision,
+    CheckRow,
+    decide_check,
+    decide_reissue,
+    find_writer,
+)
+from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.results import DecidedChecks
+from gateway.settlement.accounting.rows import LedgerRows
+from mesh.core.approval import Approval, parse_approval
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckResponse, CheckVerdict, verify_check_response
+from mesh.entries.approval_release import APPROVAL_RELEASE
+from mesh.entries.definition import InvalidEntry
+from mesh.entries.transaction import Transaction
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.errors import PeerError
+from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX, ENTRY_SEQ_MAX
+from mesh.views.settlement.approvals import is_used
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.decisions import blocking_conflicts
+
+
+class OnlineCheckTable:
+    """All online checks of one ledger. Changes are written to the open transaction."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
+        self._rows = rows
+        self._logs = logs
+        self._by_wristband: dict[bytes, dict[bytes, CheckRow]] = {}
+        """Keyed by wristband, then by record hash. Few wristbands are ever checked."""
+        self._decided: dict[tuple[bytes, bytes], CheckRow] = {}
+        """Decided checks, oldest change first."""
+        self._consumers: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """Checked wristbands, keyed by the hash prefix of each record that their taps consumed."""
+        self._count_by_log: Counter[int] = Counter()
+        self._count_by_device: Counter[int | None] = Counter()
+        for row in sorted(rows.held(CheckRow), key=lambda row: row.changed):
+            self._cache(row)
+            if row.record_hash != WHOLE_WRISTBAND:
+                self._count_request(row.log)
+        for wristband in rows.prefetch_taps(self._by_wristband):
+            self._index_consumed(wristband, rows.taps(wristband))
+
+    def wristbands(self) -> Collection[bytes]:
+        """Return a live view of the wristbands that have a check."""
+        return self._by_wristband.keys()
+
+    def wristbands_consuming(self, record: bytes) -> Collection[bytes]:
+        """Return the checked wristbands with a tap that consumed the record with this hash prefix."""
+        return self._consumers.get(record, ())
+
+    def stored_releases(self) -> Iterator[tuple[Approval, int]]:
+        """Yield the releases that an older version may have stored without applying them, with their log numbers.
+
+        Only the logs of managers, and of the devices that have an open approval, are read.
+        """
+        devices = set[bytes]()
+        for wristband in self._rows.prefetch_taps(self._by_wristband):
+            contexts = self._logs.contexts
+            taps = [tx._replace(author=contexts[tx.log].author.key_id) for tx in self._rows.taps(wristband)]
+            rows = self._by_wristband[wristband].values()
+            pending = filter(None, (row.approval for row in rows if row.granted or not row.is_final))
+            devices.update(one.device for one in pending if one.amount_minor and not is_used(one, taps))
+        logs = [
+            log
+            for log in (self._logs.by_id.values() if devices else ())
+            if log.lane is Lane.CONTROL
+            and (log.context.author.key_id in devices or Role.MANAGER in log.certificate.roles)
+        ]
+        self._rows.prefetch_entries((log.number, 0, ENTRY_SEQ_MAX) for log in logs)
+        for log in logs:
+            for entry in (decode_entry(data) for _, data in self._rows.entries(log.number)):
+                if entry.kind == Kind.APPROVAL_RELEASE:
+                    with suppress(InvalidEntry):
+                        yield APPROVAL_RELEASE.read_valid(entry.body, log.genesis, self._logs.root), log.number
+
+    def add_request(self, request: CheckRequest, log: int) -> bool:
+        """Store a request. Return False if it exceeds its log's limit and must be quarantined."""
+        approval = parse_approval(request.card, request.record_hash)
+        if approval is not None and approval.device != self._logs.contexts[log].author.key_id:
+            return True  # Ignored: a device cannot reserve money in the name of another.
+        return self._add_row(request.card, request.record_hash, log)
+
+    def _add_row(self, wristband: bytes, subject: bytes, log: int) -> bool:
+        if subject in self._by_wristband.get(wristband, ()):
+            return True
+        if self._count_by_log[log] >= CHECKS_PER_LOG_MAX:
+            return False
+        if self._count_by_device[self._device(log)] >= CHECKS_PER_DEVICE_MAX:
+            return True  # Ignored. Quarantining it would make the ledger depend on the order in which logs arrive.
+        self._count_request(log)
+        self._write(CheckRow(wristband, subject, log))
+        return True
+
+    def _count_request(self, log: int) -> None:
+        self._count_by_log[log] += 1
+        self._count_by_device[self._device(log)] += 1
+
+    def release(self, approval: Approval, log: int) -> bool:
+        """End an approval, even if its request has not arrived. Return True if that is new."""
+        self._add_row(approval.card, approval.subject, log)
+        row = self._by_wristband.get(approval.card, {}).get(approval.subject)
+        if row is None or row.verdict == CheckVerdict.SPENT:
+            return False
+        self._decide(row, CheckDecision(CheckVerdict.SPENT))
+        return True
+
+    def adopt(self, response: CheckResponse, body: bytes, log: int) -> bool:
+        """Take over a published grant that this ledger lacks, as after a restore. Return True if it did."""
+        granted = CheckRow(response.card, response.record_hash, log, response.verdict, response.allowed_minor)
+        row = self._by_wristband.get(response.card, {}).get(response.record_hash)
+        if granted.granted is None or (row is not None and row.is_final):
+            return False
+        try:
+            signer = verify_check_response(body, self._logs.root).signer
+        except PeerError:
+            return False
+        if signer.serial in self._logs.trust.revocations:
+            return False
+        self._decide(row or granted, CheckDecision(response.verdict, response.allowed_minor))
+        return True
+
+    def update_decisions(
+        self,
+        wristband: bytes,
+        transactions: Sequence[Transaction],
+        account: WristbandAccount,
+        *,
+        has_gaps: bool,
+        is_reissued_twice: bool,
+        tap_minor_max: int,
+    ) -> None:
+        """Decide a wristband's checks again after its account was recomputed."""
+        self._index_consumed(wristband, transactions)
+        self._announce_block(wristband, account)
+        rows = self._by_wristband.get(wristband, {})
+        reserved_minor = sum(self._reserved_minor(row, transactions) for row in rows.values())
+        # Approvals come first, so that the plain checks of older readers get only what they leave.
+        for row in sorted(rows.values(), key=lambda row: (row.approval is None, row.record_hash)):
+            if row.is_final or row.record_hash == WHOLE_WRISTBAND:
+                continue
+            decision: CheckDecision | None
+            if row.approval is not None and row.approval.is_reissue:
+                decision = decide_reissue(account, reserved_minor)
+            else:
+                decision = decide_check(
+                    row.record_hash,
+                    self._record_balance_minor(row.record_hash, transactions),
+                    account,
+                    has_gaps=has_gaps,
+                    is_reissued_twice=is_reissued_twice,
+                    tap_minor_max=tap_minor_max,
+                    reserved_minor=reserved_minor,
+                )
+            is_obsolete = row.verdict is not None and decision is not None and decision.verdict is CheckVerdict.SPENT
+            if decision is None or decision == row.judgement or is_obsolete:
+                continue
+            reserved_minor += self._reserved_minor(self._decide(row, decision), transactions)
+
+    def _reserved_minor(self, row: CheckRow, transactions: Sequence[Transaction]) -> int:
+        approval = row.granted
+        return 0 if approval is None or is_used(approval, transactions) else approval.amount_minor
+
+    def _announce_block(self, wristband: bytes, account: WristbandAccount) -> None:
+        """Tell all readers when a wristband is blocked or unblocked. Some get acknowledgements, but not its taps."""
+        row, conflicts = self._by_wristband.get(wristband, {}).get(WHOLE_WRISTBAND), blocking_conflicts(account)
+        if row is None and conflicts:
+            row = CheckRow(wristband, WHOLE_WRISTBAND, conflicts[0].facts[0].log)
+        decision = CheckDecision(CheckVerdict.HELD if conflicts else CheckVerdict.ALLOWED)
+        if row is not None and row.judgement != decision:
+            self._decide(row, decision)
+
+    def _decide(self, row: CheckRow, decision: CheckDecision) -> CheckRow:
+        entries, changed = self._logs.count_entries(), self._last_change() + 1
+        row = CheckRow(
+            row.card, row.record_hash, row.log, int(decision.verdict), decision.allowed_minor, entries, changed
+        )
+        self._write(row)
+        return row
+
+    def decided_since(self, since: int, limit: int) -> DecidedChecks:
+        """Return the decisions made or changed after `since`, oldest first."""
+        if since > self._last_change():
+            since = 0  # The cursor is from before a rollback that kept the epoch.
+        newer = list(takewhile(lambda row: row.changed > since, reversed(self._decided.values())))[::-1]
+        page = newer[:limit]
+        return DecidedChecks(page, page[-1].changed if page else since, len(newer) > limit)
+
+    def _device(self, log: int) -> int | None:
+        return self._logs.trust.author(self._logs.contexts[log].log_id)
+
+    def _last_change(self) -> int:
+        return next((row.changed for row in reversed(self._decided.values())), 0)
+
+    def _write(self, row: CheckRow) -> None:
+        self._rows.keep(row)
+        self._cache(row)
+
+    def _cache(self, row: CheckRow) -> None:
+        self._by_wristband.setdefault(row.card, {})[row.record_hash] = row
+        if row.changed:
+            self._decided.pop((row.card, row.record_hash), None)
+            self._decided[row.card, row.record_hash] = row
+
+    def _index_consumed(self, wristband: bytes, transactions: Sequence[Transaction]) -> None:
+        for tx in transactions:
+            self._consumers[tx.consumed].add(wristband)
+
+    def _record_balance_minor(self, record: bytes, transactions: Sequence[Transaction]) -> int:
+        """Return the balance in a record, or 0 if the entry that wrote it is not stored."""
+        writer = find_writer(record, transactions)
+        if writer is None:
+            return 0
+        return decode_record(self._logs.tap(writer).written[:RECORD_BYTES]).balance

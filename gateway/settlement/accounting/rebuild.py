@@ -1,0 +1,90 @@
+"""Rebuilds a ledger from its entries after the posting rules have changed.
+
+The ledger records its rules version and the last log change posted under it. The first release does not update that
+row, so its writes show up as a mismatch in the change number.
+
+A rebuild is one transaction, so a power cut leaves either the old postings or the new ones. State that does not derive
+from the entries is preserved: the epoch, signature verification results and online check decisions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.settlement.accounting.accounts import WristbandAccounts
+from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
+from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
+from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
+from mesh.errors import PeerError
+
+POSTING_RULES_VERSION: Final = 4
+"""Increase this whenever a stored entry would be posted differently, or would move other stock."""
+TAP_RULES_VERSION: Final = 3
+"""The oldest version that posts and quarantines entries as the current one does."""
+PROGRESS_INTERVAL_ENTRIES: Final = 50_000
+
+
+def current_rules_row(logs: LedgerLogs) -> RulesRow:
+    """Return the row that an up-to-date ledger contains."""
+    return RulesRow(POSTING_RULES_VERSION, logs.changes)
+
+
+def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
+    """Return True if a rebuild would change no posting and no quarantine verdict."""
+    versions = range(TAP_RULES_VERSION, POSTING_RULES_VERSION + 1)
+    return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
+
+
+def has_current_stock(rows: LedgerRows, logs: LedgerLogs) -> bool:
+    """Return True if a rebuild would not change the stored stock movements either."""
+    return rows.held(RulesRow) == [current_rules_row(logs)]
+
+
+def replay_entries(
+    rows: LedgerRows,
+    logs: LedgerLogs,
+    ingest: LedgerIngest,
+    accounts: WristbandAccounts,
+    progress: Callable[[str], None],
+) -> None:
+    """Replay all entries in the open transaction. The caller must then recompute the wristbands in `ingest.dirty`.
+
+    `progress` receives messages for the operator. Raises :class:`LedgerDamaged` if an entry is missing or corrupt.
+    """
+    entries = logs.count_entries()
+    if entries:
+        progress(
+            f"this ledger was posted by an earlier version: rebuilding it once from its {entries:,} entries. Gateways "
+            f"keep their entries meanwhile. An interrupted rebuild is repeated at the next start"
+        )
+    quarantined = {log.number: _quarantined_entries(rows, log) for log in logs.by_id.values()}
+    rows.forget_books(BAD_SIGNATURE)
+    ingest.aborts.clear()
+    ingest.claims.clear()
+    done, reported = 0, 0
+    for log in logs.by_id.values():
+        sums = [head.sum_minor for head in log.heads]
+        try:
+            ingest.replay(log)
+        except (PeerError, LedgerDamaged) as error:
+            raise LedgerDamaged(
+                f"the ledger is damaged: a stored entry of {log.certificate.name!r}, log {log.log_id.hex()}, is "
+                f"missing or corrupt ({error}). Nothing was changed. Restore a backup (see 'tapmesh settlement backup "
+                f"--help'): gateways then resend the later entries"
+            ) from error
+        if sums != [head.sum_minor for head in log.heads] or quarantined[log.number] != _quarantined_entries(rows, log):
+            # The log's acknowledgements have changed.
+            for head in log.heads:
+                logs.write_head(log, head)
+            logs.mark_changed(log)
+        # Post after each log, to avoid keeping all of the event's taps in memory.
+        accounts.add_new_taps()
+        done += log.entries
+        if done - reported >= PROGRESS_INTERVAL_ENTRIES:
+            reported = done
+            progress(f"{done:,} of {entries:,} entries read")
+
+
+def _quarantined_entries(rows: LedgerRows, log: LedgerLog) -> set[tuple[int, bytes]]:
+    return {(row.seq, row.id) for row in rows.set_aside(log.number)}

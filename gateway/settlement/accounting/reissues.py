@@ -1,0 +1,63 @@
+"""Detects accounts that were reissued to more than one wristband. Online checks report those wristbands as blocked.
+
+The rule is in `mesh.views.wristbands.reissues`. This module supplies its inputs from the ledger.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
+
+from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.rows import LedgerRows
+from mesh.core.kinds import Operation
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+
+
+class ReissueTracker:
+    """Tracks the predecessors of each wristband that has an online check."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, checked: Collection[bytes]) -> None:
+        self._rows = rows
+        self._logs = logs
+        self._successors: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """Keyed by replaced wristband."""
+        for wristband in rows.prefetch_taps(checked):
+            self._trace_predecessors(wristband)
+
+    def successors(self, wristbands: Iterable[bytes]) -> set[bytes]:
+        """Return the checked wristbands whose decisions depend on these wristbands' accounts."""
+        return {new for old in wristbands if old in self._successors for new in self._successors[old]}
+
+    def is_reissued_twice(
+        self,
+        wristband: bytes,
+        account_of: Callable[[bytes], WristbandAccount],
+        transactions_of: Callable[[bytes], list[Transaction]],
+    ) -> bool:
+        """True if an account that was moved to this wristband was also moved to another."""
+        replaces = self._trace_predecessors(wristband)
+        if not replaces[wristband]:
+            return False
+        moves = [tx for old in replaces for tx in transactions_of(old) if tx.operation == MOVED_AWAY]
+        after = {
+            tx.consumed: record_hash(record_after_reissue(self._logs.tap(tx).about))[:HASH_PREFIX_BYTES] for tx in moves
+        }
+        return bool(find_duplicate_reissues(wristband, account_of, replaces, after))
+
+    def _trace_predecessors(self, wristband: bytes) -> dict[bytes, set[bytes]]:
+        """Map this wristband and each predecessor to the wristbands that it replaced, and index the dependency."""
+        replaces: dict[bytes, set[bytes]] = {}
+        pending = [wristband]
+        while pending:
+            newer = pending.pop()
+            if newer not in replaces:
+                reissues = [tx for tx in self._rows.taps(newer) if tx.operation == Operation.REISSUE]
+                replaces[newer] = {decode_record(self._logs.tap(tx).about[:RECORD_BYTES]).card for tx in reissues}
+                pending += sorted(replaces[newer])
+        for old in replaces.keys() - {wristband}:
+            self._successors[old].add(wristband)
+        return replaces

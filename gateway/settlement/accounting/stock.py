@@ -1,0 +1,215 @@
+"""Stock at each bar: deliveries, less sales and online shop orders.
+
+Deliveries come from managers' entries. Sales are stored as stock movements in the transaction that ingests them. A
+signed sale reduces stock even if its log is untrusted, because the goods were handed out. Shop orders have no entries,
+so rebuilds and backups preserve their rows.
+
+`mesh.views.lists.stock` determines which sales are oversold, independently of arrival order.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import TypeAlias
+
+from gateway.settlement.accounting.log_contents import classify_entries
+from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.rows import LedgerRows, OrderRow
+from mesh.core.device_name import folded_name
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.entries.stock import StockKey
+from mesh.errors import PeerError
+from mesh.limits import SHOP_ORDERS_MAX
+from mesh.views.lists.catalogue import product_name
+from mesh.views.lists.stock import StockLevel, StockMovement, kept_by_receipt, shortfalls
+
+
+class InvalidShopOrder(PeerError):
+    """An order was rejected without reserving stock or using up its id."""
+
+
+class OrderIdReused(InvalidShopOrder):
+    """The id belongs to an order with different contents."""
+
+
+class ShopOrderState(IntEnum):
+    """Reserved (TAKEN), refused for lack of stock, or cancelled (GIVEN_BACK). The values are stored on disk."""
+
+    TAKEN = 1
+    REFUSED = 2
+    GIVEN_BACK = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ShopOrderRequest:
+    """A request with the id `order`. Bar and product are named as in deliveries and the price list."""
+
+    order: str
+    bar: str
+    product: str
+    quantity: int
+
+
+@dataclass(frozen=True, slots=True)
+class ProductStock:
+    """The stock of one product at one bar."""
+
+    bar: str
+    product: str
+    delivered: int
+    line: tuple[tuple[int | str, int], ...]
+    """Withdrawals in priority order: (receipt number, quantity net of returns), then (shop order id, quantity)."""
+
+    @property
+    def sold(self) -> int:
+        """The quantity sold at the bar, less returned deposit items."""
+        return sum(quantity for buyer, quantity in self.line if isinstance(buyer, int))
+
+    @property
+    def ordered(self) -> int:
+        """The quantity reserved by the online shop."""
+        return sum(quantity for buyer, quantity in self.line if isinstance(buyer, str))
+
+    @property
+    def left(self) -> int:
+        return StockLevel(self.delivered, self.sold + self.ordered).left
+
+    @property
+    def lacked(self) -> list[int]:
+        """The shortfall of each withdrawal in `line`."""
+        return shortfalls(self.delivered, [quantity for _, quantity in self.line])
+
+    @property
+    def oversold(self) -> list[tuple[int | str, int]]:
+        """(receipt number or order id, shortfall) for each withdrawal that exceeded the stock."""
+        return [(buyer, quantity) for (buyer, _), quantity in zip(self.line, self.lacked, strict=True) if quantity]
+
+
+MovementLookup: TypeAlias = Callable[[str, int], Iterable[StockMovement]]
+"""Returns the movements of a product at a bar."""
+
+
+def read_movements(rows: LedgerRows, logs: LedgerLogs) -> dict[StockKey, list[StockMovement]]:
+    """Derive the movements from the entries, for a read-only ledger that stored them under earlier rules."""
+    unique: dict[tuple[str, int, bytes], StockMovement] = {}
+    for log in (log for log in logs.by_id.values() if log.lane is Lane.MONEY):
+        entries = (decode_entry(data) for _, data in rows.entries(log.number))
+        sales = ((entry.seq, entry.id, entry.kind, entry.body) for entry in entries if entry.kind == Kind.SALE)
+        for movement in classify_entries(log, sales, logs.root).stock_withdrawals:
+            unique[movement[:3]] = min(movement, unique.get(movement[:3], movement))
+    movements: defaultdict[StockKey, list[StockMovement]] = defaultdict(list)
+    for movement in unique.values():
+        movements[movement.bar, movement.product].append(movement)
+    return movements
+
+
+class LedgerStock:
+    """The stock levels and shop orders of one ledger."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
+        self._rows = rows
+        self._logs = logs
+        self._orders: dict[str, OrderRow] = {}
+        self._active_orders: defaultdict[StockKey, dict[str, OrderRow]] = defaultdict(dict)
+        """Orders that reserve stock, by (bar, product), in arrival order."""
+        for order in rows.held(OrderRow):
+            self._cache(order)
+
+    # -- The online shop -------------------------------------------------------------------------------------------
+
+    def plan_order(self, request: ShopOrderRequest) -> OrderRow:
+        """Return the row for an order without storing it. Raises :class:`InvalidShopOrder`."""
+        existing = self._orders.get(request.order)
+        if existing is not None:
+            requested = (request.bar, request.product, request.quantity)
+            if existing.product and (existing.bar, existing.name, existing.quantity) != requested:
+                raise OrderIdReused(
+                    f"order {request.order} was for {existing.quantity} {existing.name} at {existing.bar}"
+                )
+            return existing
+        key = folded_name(request.bar), self._product_number(request.product)
+        delivered = self._logs.stock.delivered()
+        if key not in delivered:
+            raise InvalidShopOrder(f"no {request.product} was ever delivered to a bar {request.bar!r}")
+        level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key, self._rows.taken)))
+        state = ShopOrderState.TAKEN if level.left >= request.quantity else ShopOrderState.REFUSED
+        remaining = level.left - request.quantity if state is ShopOrderState.TAKEN else level.left
+        return self._new_order(request.order, state, request.bar, key[1], request.product, request.quantity, remaining)
+
+    def plan_cancellation(self, order: str) -> OrderRow:
+        """Return the row for a cancelled order without storing it."""
+        existing = self._orders.get(order)
+        if existing is None:
+            # Leave a tombstone, because the order itself may still be in transit.
+            return self._new_order(order, ShopOrderState.GIVEN_BACK, "", 0, "", 0, 0)
+        return (
+            existing._replace(state=ShopOrderState.GIVEN_BACK) if existing.state == ShopOrderState.TAKEN else existing
+        )
+
+    def is_stored(self, order: OrderRow) -> bool:
+        return self._orders.get(order.id) == order
+
+    def store(self, order: OrderRow) -> None:
+        """Write an order, in the open transaction."""
+        self._rows.keep(order)
+        self._cache(order)
+
+    def _new_order(
+        self, order: str, state: ShopOrderState, bar: str, product: int, name: str, quantity: int, remaining: int
+    ) -> OrderRow:
+        if len(self._orders) >= SHOP_ORDERS_MAX:
+            raise InvalidShopOrder(f"this service has reached its limit of {SHOP_ORDERS_MAX} orders")
+        return OrderRow(len(self._orders), order, state, bar, product, name, quantity, remaining)
+
+    def _cache(self, order: OrderRow) -> None:
+        self._orders[order.id] = order
+        active = self._active_orders[folded_name(order.bar), order.product]
+        if order.state == ShopOrderState.TAKEN:
+            active[order.id] = order
+        else:
+            active.pop(order.id, None)
+
+    def _product_number(self, name: str) -> int:
+        catalogue = self._logs.catalogue.current()
+        for product in () if catalogue is None else catalogue.products:
+            if product.name.casefold() == name.casefold():
+                return product.number
+        raise InvalidShopOrder(f"{name!r} is not on the price list")
+
+    # -- Stock levels ----------------------------------------------------------------------------------------------
+
+    def levels(self, taken: MovementLookup) -> list[ProductStock]:
+        """Return the stock of every delivered product, sorted by bar and product."""
+        names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
+        delivered = self._logs.stock.delivered()
+        stocks = [
+            ProductStock(
+                names[key[0]],
+                product_name(self._logs.catalogue, key[1]),
+                delivered[key],
+                tuple(self._withdrawals(key, taken)),
+            )
+            for key in self._rows.prefetch_taken(delivered)
+        ]
+        return sorted(stocks, key=lambda stock: (stock.bar, stock.product))
+
+    def incomplete_bars(self) -> list[str]:
+        """Return the bars with missing entries from before their last start. They may have sold more."""
+        last_seqs = {log.log_id: max(head.position.seq for head in log.heads) for log in self._logs.by_id.values()}
+        return sorted(
+            {
+                log.certificate.name
+                for log in self._logs.by_id.values()
+                if log.certificate.roles & SELLING
+                and any(last_seqs.get(head.log_id, -1) < head.seq for head in log.genesis.known_heads)
+            }
+        )
+
+    def _withdrawals(self, key: StockKey, taken: MovementLookup) -> list[tuple[int | str, int]]:
+        """Return the bar's sales by receipt number, then the shop's orders in arrival order."""
+        orders = self._active_orders.get(key, {}).values()
+        return [*kept_by_receipt(taken(*key)), *((order.id, order.quantity) for order in orders)]

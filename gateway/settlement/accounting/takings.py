@@ -1,0 +1,193 @@
+"""Groups the postings of all registers by bar, hour, cashier, product and drawer. No I/O.
+
+Hours come from each device's own clock and are informational only.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, fields
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from gateway.settlement.accounting.results import DeviceSales, amount_owed
+from gateway.settlement.accounting.sales_journal import RegisterShift
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.till import ClosingTotals
+from mesh.views.register.day import BusinessDay, CashierTotal
+from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
+from mesh.views.sales.journal import JournalRecord
+from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
+
+_WITHOUT_LINES: Final = {
+    SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
+    SalesAccount.CREDITS: "refunds without a receipt",
+    SalesAccount.UNPOSTED: "taps that are not posted",
+}
+"""The product rows for wristband amounts that no receipt line explains."""
+
+
+@dataclass(slots=True)
+class Takings:
+    """The number of sales, and amounts in minor units. `sold_minor` is wristband sales before refunds."""
+
+    sales: int = 0
+    sold_minor: int = 0
+    refunded_minor: int = 0
+    topped_up_minor: int = 0
+    card_top_ups_minor: int = 0
+    """The part of `topped_up_minor` that was paid by bank card."""
+    paid_out_minor: int = 0
+    deposits_charged_minor: int = 0
+    deposits_returned_minor: int = 0
+    tips_minor: int = 0
+    rounding_minor: int = 0
+    by_method: Counter[PaymentMethod] = field(default_factory=Counter)
+    """Net sales by the payment methods other than wristbands."""
+
+    @property
+    def owed_minor(self) -> int:
+        return amount_owed(self.sold_minor, self.refunded_minor, self.by_method[PaymentMethod.VOUCHER])
+
+    def add(self, posting: Posting, times: int) -> None:
+        debit_minor = posting.amount_minor * times
+        match posting.account:
+            case SalesAccount.GOODS:
+                pass
+            case SalesAccount.WRISTBANDS:
+                self.sold_minor += max(0, debit_minor)
+                self.refunded_minor += max(0, -debit_minor)
+            case _ if posting.is_tender:
+                self.by_method[posting.method] += debit_minor
+            case SalesAccount.DEPOSITS_CHARGED:
+                self.deposits_charged_minor -= debit_minor
+            case SalesAccount.DEPOSITS_RETURNED:
+                self.deposits_returned_minor += debit_minor
+            case SalesAccount.TIPS:
+                self.tips_minor -= debit_minor
+            case SalesAccount.TOP_UPS:
+                self.topped_up_minor -= debit_minor
+                self.card_top_ups_minor -= debit_minor if posting.method is PaymentMethod.CARD else 0
+            case SalesAccount.PAYOUTS:
+                self.paid_out_minor += debit_minor
+            case SalesAccount.ROUNDING:
+                self.rounding_minor -= debit_minor
+            case SalesAccount.UNITEMISED:
+                self.sales += posting.quantity * times
+            case _:
+                pass
+
+
+_SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member.name != "by_method")
+
+
+def sum_takings(parts: Iterable[Takings]) -> Takings:
+    listed = list(parts)
+    total = Takings(**{name: sum(getattr(part, name) for part in listed) for name in _SUMMED_FIELDS})
+    for part in listed:
+        total.by_method.update(part.by_method)
+    return total
+
+
+class ShiftTotals(NamedTuple):
+    """A register's shift, with the totals that it signed at the count; None while the shift is open."""
+
+    register: DeviceCertificate
+    day: BusinessDay
+    signed: ClosingTotals | None
+
+
+@dataclass(frozen=True, slots=True)
+class ProductTotals:
+    """Totals by product name, and by VAT rate in hundredths of a percent (None if unspecified)."""
+
+    by_name: defaultdict[str, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
+    by_rate: defaultdict[int | None, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
+
+    def add(self, posting: Posting, times: int, name_of: ProductNameLookup) -> None:
+        if posting.account in LINE_KINDS:
+            name = product_label(posting, name_of)
+        elif posting.account in _WITHOUT_LINES:
+            name, posting = _WITHOUT_LINES[posting.account], posting._replace(quantity=0)
+        else:
+            return
+        self.by_name[name].credit(posting, times)
+        self.by_rate[posting.rate].credit(posting, times)
+
+
+@dataclass(frozen=True, slots=True)
+class TakingsReport:
+    """The venue's takings. `hours` is keyed by (device serial, start of the hour in Unix milliseconds)."""
+
+    devices: dict[int, DeviceCertificate] = field(default_factory=dict)
+    hours: defaultdict[tuple[int, int], Takings] = field(default_factory=lambda: defaultdict(Takings))
+    products: ProductTotals = field(default_factory=ProductTotals)
+    shifts: list[ShiftTotals] = field(default_factory=list)
+    """By register name, then oldest first."""
+
+    def by_device(self) -> Iterator[tuple[DeviceCertificate, Takings]]:
+        """Yield each device's total takings, sorted by name."""
+        hours: defaultdict[int, list[Takings]] = defaultdict(list)
+        for (serial, _), takings in self.hours.items():
+            hours[serial].append(takings)
+        for serial, device in sorted(self.devices.items(), key=lambda item: (item[1].name, item[0])):
+            yield device, sum_takings(hours[serial])
+
+    def sold_by_device(self) -> list[DeviceSales]:
+        """Return the amounts of each device that sold or refunded something, sorted by name."""
+        return [
+            DeviceSales(
+                device.name,
+                device.serial,
+                takings.sold_minor,
+                takings.refunded_minor,
+                takings.by_method[PaymentMethod.VOUCHER],
+                takings.deposits_charged_minor,
+                takings.deposits_returned_minor,
+                takings.tips_minor,
+            )
+            for device, takings in self.by_device()
+            if takings.sold_minor or takings.refunded_minor or takings.by_method or takings.deposits_charged_minor
+        ]
+
+    def by_hour(self) -> Iterator[tuple[int, Takings]]:
+        """Yield the whole venue's takings in each hour, in order."""
+        devices: defaultdict[int, list[Takings]] = defaultdict(list)
+        for (_, start_ms), takings in self.hours.items():
+            devices[start_ms].append(takings)
+        return ((start_ms, sum_takings(devices[start_ms])) for start_ms in sorted(devices))
+
+    def by_cashier(self) -> dict[tuple[int, int], CashierTotal]:
+        """Return the totals by device serial and cashier number."""
+        totals: defaultdict[tuple[int, int], CashierTotal] = defaultdict(CashierTotal)
+        for register, day, _ in self.shifts:
+            for number, total in day.cashiers.items():
+                totals[register.serial, number] += total
+        return dict(totals)
+
+
+def compute_takings(
+    shifts: Iterable[RegisterShift],
+    hour_of: Callable[[int], int] = lambda time_ms: 0,
+    name_of: ProductNameLookup = lambda digest, number: "",
+) -> TakingsReport:
+    """Build the report in one pass. `hour_of` rounds Unix milliseconds down to the hour."""
+    report, all_postings = TakingsReport(), Counter[Posting]()
+    for register, day, signed, records in shifts:
+        report.devices[register.serial] = register
+        report.shifts.append(ShiftTotals(register, day, signed))
+        for start_ms, of_hour in group_by_hour(filter(attrgetter("postings"), records), hour_of).items():
+            _add_records(report.hours[register.serial, start_ms], of_hour)
+        all_postings.update(postings_of(records))
+    for posting, times in all_postings.items():
+        report.products.add(posting, times, name_of)
+    return report
+
+
+def _add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:
+    takings.sales += len([record for record in records if record.total_minor > 0 and not record.is_refund])
+    for posting, times in tally(records).items():
+        takings.add(posting, times)

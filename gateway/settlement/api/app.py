@@ -1,0 +1,164 @@
+"""Assembles and runs a settlement service from its device directory.
+
+On PostgreSQL several processes may run for one venue. One is active; the others are standbys, which close every
+connection at once. A process that loses its lease or the database drops its memory and becomes a standby.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Final, NoReturn
+
+import trio
+
+from gateway.settlement.accounting.rows import LedgerUnavailable
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.api.metrics import SettlementMetrics
+from gateway.settlement.api.server import listen, require_settlement, serve
+from gateway.settlement.api.service import SettlementService, UploadSummary
+from gateway.settlement.api.shop import ShopApi, ShopListener, read_shop_secrets
+from gateway.settlement.api.state import ActiveService, ServiceState
+from gateway.settlement.checkpoint import keep_checkpoint
+from gateway.settlement.reports.report_process import LedgerReporter
+from gateway.settlement.status import serve_status
+from gateway.settlement.storage.fiscal_marks import FiscalAckStore
+from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.storage.store import ActiveLedger, LedgerStore
+from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.net.connection import flatten_errors
+from mesh.shell.system.lock import lock_directory
+
+_RETRY_S: Final = 1.0
+"""The pause after stepping down. It lets a healthy standby take the lease first."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceEvents:
+    """Callbacks for a service's log events. `on_active` and `on_standby` receive the bound port."""
+
+    report: Callable[[str], None] = lambda text: None
+    on_upload: Callable[[UploadSummary], None] = lambda summary: None
+    on_active: Callable[[int], None] = lambda port: None
+    on_standby: Callable[[int, str], None] = lambda port, reason: None
+    """Called whenever the reason changes."""
+    state: ServiceState = field(default_factory=ServiceState)
+
+
+async def run_settlement(
+    directory: Path,
+    host: str,
+    port: int,
+    events: ServiceEvents,
+    *,
+    new_epoch: bool = False,
+    shop: ShopListener | None = None,
+    monitor: Monitor | None = None,
+) -> None:
+    """Serve until cancelled. `shop` enables the online shop API."""
+    identity = load_identity(directory)
+    require_settlement(identity)
+    store = locate_ledger(directory, identity.root)
+    monitor = monitor or Monitor()
+    metrics = SettlementMetrics(monitor, events.state, identity.certificate, store.kind)
+    store.add_collectors(monitor)
+    with lock_directory(directory):
+        listeners = await listen(host, port)
+        shop_listeners: list[trio.SocketListener] = []
+        try:
+            shop_secrets = [] if shop is None else read_shop_secrets(directory)
+            shop_listeners = [] if shop is None else await shop.listen()
+            async with trio.open_nursery() as nursery:
+                await nursery.start(serve_status, events.state, identity, events.report)
+                await _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets).run(new_epoch)
+        finally:
+            for listener in (*listeners, *shop_listeners):
+                listener.socket.close()
+
+
+@dataclass(frozen=True, slots=True)
+class _Process:
+    identity: Identity
+    store: LedgerStore
+    events: ServiceEvents
+    metrics: SettlementMetrics
+    listeners: Sequence[trio.SocketListener]
+    shop_listeners: Sequence[trio.SocketListener]
+    shop_secrets: list[bytes]
+
+    @property
+    def _port(self) -> int:
+        return int(self.listeners[0].socket.getsockname()[1])
+
+    async def run(self, new_epoch: bool) -> NoReturn:
+        write = partial(self.store.write, self.identity.certificate, self._report_from_thread, self._stand_by)
+        pause_s = 0.0
+        while True:
+            try:
+                async with trio.open_nursery() as nursery:
+                    standing_by = trio.CancelScope()
+                    nursery.start_soon(self._close_connections, standing_by)
+                    await trio.sleep(pause_s)
+                    gc.collect()  # Frees the previous ledger, which has reference cycles.
+                    async with write(new_epoch=new_epoch) as held:
+                        new_epoch = False
+                        standing_by.cancel()
+                        await self._serve(held)
+            except* LedgerUnavailable as errors:
+                await trio.lowlevel.checkpoint()  # A shutdown closes the connection too.
+                self._stand_by(str(next(flatten_errors(errors))))
+                pause_s = _RETRY_S
+
+    def _report_from_thread(self, text: str) -> None:
+        trio.from_thread.run_sync(self.events.report, text)
+
+    def _on_upload(self, upload: UploadSummary) -> None:
+        self.metrics.record_upload(upload)
+        self.events.on_upload(upload)
+
+    def _stand_by(self, reason: str) -> None:
+        if reason != self.events.state.standby_reason:
+            self.events.state.standby_reason = reason
+            self.events.on_standby(self._port, reason)
+
+    async def _close_connections(self, scope: trio.CancelScope) -> None:
+        with scope:
+            await trio.serve_listeners(trio.aclose_forcefully, _duplicate([*self.listeners, *self.shop_listeners]))
+
+    async def _serve(self, held: ActiveLedger) -> None:
+        identity, events, state = self.identity, self.events, self.events.state
+        fiscal_acks = FiscalAckStore(identity.directory, identity.root, self.store)
+        service = SettlementService(
+            held.ledger,
+            identity.certificate,
+            identity.signer,
+            marks=fiscal_acks,
+            ledger_report=LedgerReporter(identity.directory).report,
+            on_upload=self._on_upload,
+            check_lease=held.check_lease,
+        )
+        try:
+            async with trio.open_nursery() as nursery:
+                count_entries = partial(service.read, VenueLedger.count_entries)
+                nursery.start_soon(keep_checkpoint, identity.directory, count_entries, events.report)
+                if self.shop_listeners:
+                    shop = ShopApi(service, self.shop_secrets)
+                    nursery.start_soon(trio.serve_listeners, shop.connection, _duplicate(self.shop_listeners))
+                count_connected = await nursery.start(
+                    serve, service, identity, _duplicate(self.listeners), held.contacts, events.report
+                )
+                state.active, state.standby_reason = ActiveService(service, held, count_connected), ""
+                state.activations += 1
+                events.on_active(self._port)
+        finally:
+            state.active = None
+            fiscal_acks.close()
+
+
+def _duplicate(listeners: Sequence[trio.SocketListener]) -> list[trio.SocketListener]:
+    """Return listeners on the same sockets. Closing them leaves the ports bound."""
+    return [trio.SocketListener(listener.socket.dup()) for listener in listeners]

@@ -1,0 +1,363 @@
+"""The settlement service's HTTP handlers. docs/spec/settlement.md specifies the API.
+
+| Endpoint | Response |
+|---|---|
+| ``POST /v1/runs`` | CBOR, after the commit: a result per batch, and signed acknowledgements |
+| ``POST /v1/succession`` | the signed statement of which epochs are superseded |
+| ``POST /v1/acknowledgements`` | one signed acknowledgement batch for the listed logs |
+| ``GET /v1/heads`` | CBOR: the heads of all logs |
+| ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
+| ``GET /v1/checks?since=N`` | CBOR: signed online check responses |
+| ``GET /v1/marks?since=N`` | CBOR: each register's signed fiscal acknowledgement |
+| ``GET /v1/ledger`` | JSON: totals, double spends, untrusted logs and quarantined entries |
+| ``GET /v1/status`` | JSON: the service's name, epoch and counts |
+
+Any unrevoked device of the venue may GET. Only gateways and readers may POST. Errors are JSON ``{"error": message}``.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from types import MappingProxyType
+from typing import Final, TypeVar
+
+import trio
+
+from gateway import settlement_api as api
+from gateway.settlement.accounting.authorisation import CheckRow
+from gateway.settlement.accounting.results import HeadState, UnverifiedEntries
+from gateway.settlement.accounting.rows import OrderRow
+from gateway.settlement.accounting.stock import ShopOrderRequest
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
+from gateway.settlement.child_process import ChildFailed
+from gateway.settlement.reports.report import status_report
+from gateway.settlement.storage.fiscal_marks import FiscalAckStore
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.entry import verify_signature
+from mesh.core.fiscal_mark import sign_mark
+from mesh.core.kinds import Role
+from mesh.core.online_check import CheckResponse, sign_check_response
+from mesh.core.signing import SignStatement
+from mesh.core.succession import sign_succession
+from mesh.errors import PeerError, StorageError
+from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.ports import StatementSigner
+from mesh.web.http import CBOR, JSON, Request, Response
+
+FORWARDING_ROLES: Final = frozenset({Role.GATEWAY, Role.READER})
+
+BAD_SINCE: Final = "since must be 0 or the cursor from an earlier response"
+
+_Result = TypeVar("_Result")
+
+
+@dataclass(frozen=True, slots=True)
+class UploadSummary:
+    """Entry counts and refusal reasons of one upload. `set_aside` counts quarantined entries."""
+
+    sender: str
+    stored: int
+    known: int
+    set_aside: int
+    refused: tuple[str, ...]
+    commit_s: float = 0.0
+    """The time taken to post and commit it, without waiting for its turn."""
+
+
+class SettlementService:
+    """Serves one ledger, from one worker thread at a time. Run :meth:`verify_signatures` as a background task."""
+
+    def __init__(
+        self,
+        ledger: VenueLedger,
+        certificate: DeviceCertificate,
+        signer: StatementSigner,
+        *,
+        marks: FiscalAckStore | None = None,
+        ledger_report: Callable[[], Awaitable[bytes]] | None = None,
+        on_upload: Callable[[UploadSummary], None] = lambda summary: None,
+        check_lease: Callable[[], None] = lambda: None,
+    ) -> None:
+        """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit.
+
+        `check_lease` raises if another process may be the ledger's writer, which would make this one's answers stale.
+        `ledger_report` returns the body of ``GET /v1/ledger``, without using `ledger`.
+        """
+        self._check_lease = check_lease
+        self._fiscal_acks = marks
+        self._ledger_report = ledger_report
+        self._ledger = ledger
+        self._certificate = certificate
+        self._signer = signer
+        self._epochs = SuccessionHandler(ledger, certificate)
+        self._limiter = trio.CapacityLimiter(1)
+        self._acks_limiter = trio.CapacityLimiter(1)
+        self._new_entries = trio.Event()
+        self._on_upload = on_upload
+        self.revoked = ledger.revoked_serials()
+        """The serial numbers of the devices known to be revoked."""
+        self.on_revoked: Callable[[frozenset[int]], None] = lambda serials: None
+        """Called with newly revoked serial numbers, so that the server can close their connections."""
+
+    async def handle(self, request: Request, peer: DeviceCertificate) -> Response:
+        """Respond to a request from an authenticated device of this venue."""
+        if peer.serial in self.revoked:
+            return error_response(HTTPStatus.FORBIDDEN, revoked_message(peer))
+        match request.method, request.path:
+            case "POST", "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
+                return await self._post(request, peer)
+            case "GET", "/v1/heads":
+                heads = await self._in_thread(self._ledger.heads)
+                return Response(
+                    HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads)))
+                )
+            case "GET", "/v1/receipts":
+                return await self._get_acks(request)
+            case "GET", "/v1/checks":
+                return await self._get_checks(request)
+            case "GET", "/v1/marks" if self._fiscal_acks is not None:
+                return await self._get_fiscal_acks(request, self._fiscal_acks)
+            case "GET", "/v1/ledger" | "/v1/status":
+                return await self._report(request.path)
+            case _, "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
+                return method_not_allowed(request, "POST")
+            case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
+                return method_not_allowed(request, "GET, HEAD")
+            case _:
+                return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
+
+    async def verify_signatures(self) -> None:
+        """Verify the signatures of stored entries until cancelled."""
+        while True:
+            # Reset the event before querying, so that a concurrent upload cannot be missed.
+            self._new_entries = trio.Event()
+            work = await self._in_thread(lambda: self._ledger.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX))
+            if not work:
+                await self._new_entries.wait()
+            else:
+                await self._verify(work)
+
+    async def read(self, query: Callable[[VenueLedger], _Result]) -> _Result:
+        """Run `query` in the ledger's thread, in turn with the requests of devices."""
+        return await self._in_thread(lambda: query(self._ledger))
+
+    async def order(self, request: ShopOrderRequest) -> OrderRow:
+        """Place an online shop order: see :meth:`VenueLedger.order`."""
+        return await self._in_thread(lambda: self._ledger.order(request))
+
+    async def cancel_order(self, order: str) -> OrderRow:
+        return await self._in_thread(lambda: self._ledger.give_back(order))
+
+    async def _verify(self, work: Sequence[UnverifiedEntries]) -> None:
+        # Use a separate thread, so that uploads do not wait for verification.
+        checked = await trio.to_thread.run_sync(check_signatures, work)
+        await self._in_thread(lambda: self._ledger.mark_all_verified(checked))
+
+    async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
+        if not peer.roles & FORWARDING_ROLES:
+            return error_response(
+                HTTPStatus.FORBIDDEN,
+                f"{peer.name!r} may not post entries here: its role is neither gateway nor reader. Nothing was "
+                f"stored; a gateway must forward its entries",
+            )
+        if request.path == "/v1/succession":
+            return await self._post_succession(request)
+        if request.path == "/v1/acknowledgements":
+            return await self._post_batch_request(request)
+        return await self._post_upload(request, peer)
+
+    async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
+        try:
+            batches = api.decode_upload(request.body)
+        except PeerError as error:
+            return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
+        results, revoked, commit_s = await self._in_thread(lambda: self._accept(batches))
+        self._new_entries.set()
+        newly_revoked, self.revoked = revoked - self.revoked, revoked
+        if newly_revoked:
+            self.on_revoked(newly_revoked)
+        self._on_upload(_summarise_upload(peer.name, results, commit_s))
+        accepted = [
+            batch.log_id
+            for batch, result in zip(batches, results, strict=True)
+            if result.code is api.BatchStatus.ACCEPTED
+        ]
+        states = await self._in_thread(lambda: self._ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
+        acks = self._sign(states[:ACKS_PER_RESPONSE_MAX])
+        return Response(
+            HTTPStatus.OK,
+            CBOR,
+            api.encode_upload_response(api.UploadResponse(self._ledger.epoch, tuple(results), acks)),
+        )
+
+    def _accept(self, batches: Sequence[api.OfferedBatch]) -> tuple[list[api.BatchResult], frozenset[int], float]:
+        """Post the batches. Return their results, the revoked serial numbers, and the seconds taken."""
+        began = time.perf_counter()
+        results = self._ledger.accept(batches)
+        return results, self._ledger.revoked_serials(), time.perf_counter() - began
+
+    async def _post_succession(self, request: Request) -> Response:
+        try:
+            succession_request = api.decode_succession_request(request.body)
+        except PeerError as error:
+            return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
+        try:
+            epoch, superseded = await self._in_thread(lambda: self._epochs.decide(succession_request))
+        except DuplicateService as error:
+            return error_response(HTTPStatus.CONFLICT, str(error))
+        signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
+        return Response(HTTPStatus.OK, "application/octet-stream", signed)
+
+    async def _post_batch_request(self, request: Request) -> Response:
+        try:
+            log_ids = api.decode_batch_request(request.body)
+        except PeerError as error:
+            return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
+        batch = await self.read(lambda ledger: build_batch(ledger, log_ids, self._certificate.der))
+        return Response(HTTPStatus.OK, "application/octet-stream", sign_acknowledgement_batch(self._signer.sign, batch))
+
+    async def _get_acks(self, request: Request) -> Response:
+        since = _parse_since(request)
+        if since is None:
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        changes = await self._in_thread(lambda: self._ledger.changes(since, ACKS_PER_RESPONSE_MAX))
+        acks = self._sign(changes.heads)
+        response = api.StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
+
+    async def _get_checks(self, request: Request) -> Response:
+        since = _parse_since(request)
+        if since is None:
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        page = await self._in_thread(lambda: self._ledger.answered(since, ACKS_PER_RESPONSE_MAX))
+        responses = tuple(sign_decision(self._signer.sign, check, self._certificate.der) for check in page.questions)
+        response = api.StatementPage(self._ledger.epoch, page.next_since, page.more, responses)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
+
+    async def _get_fiscal_acks(self, request: Request, marks: FiscalAckStore) -> Response:
+        since = _parse_since(request)
+        if since is None:
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        try:
+            # Use a separate thread, so that uploads do not wait while the fiscal agent locks its store.
+            page = await trio.to_thread.run_sync(marks.page, since, abandon_on_cancel=True, limiter=self._acks_limiter)
+        except StorageError as error:
+            return error_response(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
+        signed = tuple(sign_mark(self._signer.sign, ack, self._certificate.der) for ack in page.marks)
+        response = api.StatementPage(page.epoch, page.next_since, page.more, signed)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
+
+    async def _report(self, path: str) -> Response:
+        if path == "/v1/status":
+            return _json_response(await self._in_thread(lambda: status_report(self._ledger, self._certificate.name)))
+        if self._ledger_report is None:
+            return error_response(HTTPStatus.NOT_FOUND, f"unknown path {path}")
+        try:
+            report = await self._ledger_report()
+        except ChildFailed as error:
+            return error_response(
+                HTTPStatus.SERVICE_UNAVAILABLE, f"the report failed, and nothing was changed: {error}"
+            )
+        self._check_lease()
+        return Response(HTTPStatus.OK, JSON, report)
+
+    def _sign(self, states: Sequence[HeadState]) -> tuple[bytes, ...]:
+        return tuple(
+            sign_acknowledgement(
+                self._signer.sign, build_acknowledgement(state, self._ledger.epoch, self._certificate.der)
+            )
+            for state in states
+        )
+
+    async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
+        result = await trio.to_thread.run_sync(work, limiter=self._limiter)
+        self._check_lease()
+        return result
+
+
+def _parse_since(request: Request) -> int | None:
+    since = request.query.get("since") or "0"
+    return int(since) if since.isascii() and since.isdigit() and len(since) < 16 else None
+
+
+def revoked_message(peer: DeviceCertificate) -> str:
+    return (
+        f"{peer.name!r} was revoked by the venue's authority, so its requests are refused. Any other device may "
+        f"forward the entries that it carries"
+    )
+
+
+def _summarise_upload(sender: str, results: Sequence[api.BatchResult], commit_s: float) -> UploadSummary:
+    return UploadSummary(
+        sender,
+        stored=sum(result.stored for result in results),
+        known=sum(result.known for result in results),
+        set_aside=sum(result.set_aside for result in results),
+        refused=tuple(result.sentence for result in results if result.code is api.BatchStatus.REFUSED),
+        commit_s=commit_s,
+    )
+
+
+def build_acknowledgement(state: HeadState, epoch: bytes, certificate: bytes) -> Acknowledgement:
+    return Acknowledgement(
+        state.log_id,
+        state.head.seq,
+        state.head.id,
+        state.count,
+        state.sum_minor,
+        state.verified_up_to,
+        len(state.set_aside),
+        state.set_aside[:ACK_QUARANTINED_IDS_MAX],
+        epoch,
+        certificate,
+    )
+
+
+def build_batch(ledger: VenueLedger, log_ids: Sequence[bytes], certificate: bytes) -> AcknowledgementBatch:
+    return AcknowledgementBatch(ledger.highest_heads(log_ids), ledger.epoch, certificate)
+
+
+def sign_decision(sign: SignStatement, check: CheckRow, certificate: bytes) -> bytes:
+    """Sign the response to a decided online check. The bytes are deterministic."""
+    decision = check.judgement
+    assert decision is not None, "only decided checks are signed"
+    response = CheckResponse(
+        check.card, check.record_hash, decision.verdict, decision.allowed_minor, check.entries, certificate
+    )
+    return sign_check_response(sign, response)
+
+
+def check_signatures(work: Sequence[UnverifiedEntries]) -> list[tuple[UnverifiedEntries, list[int]]]:
+    """Pair each log's entries with the seqs of their invalid signatures."""
+    return [(part, find_bad_signatures(part.first_seq, part.entries, part.log_key)) for part in work]
+
+
+def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> list[int]:
+    """Return the seqs of the entries whose signature is invalid."""
+    bad: list[int] = []
+    for seq, entry in enumerate(entries, first_seq):
+        try:
+            verify_signature(entry, log_key)
+        except PeerError:
+            bad.append(seq)
+    return bad
+
+
+def error_response(status: int, message: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
+    return Response(status, JSON, json.dumps({"error": message}).encode() + b"\n", headers=headers)
+
+
+def method_not_allowed(request: Request, allow: str) -> Response:
+    message = f"{request.method} is not allowed for {request.path}; use {allow}"
+    return replace(error_response(HTTPStatus.METHOD_NOT_ALLOWED, message), allow=allow)
+
+
+def _json_response(report: dict[str, object]) -> Response:
+    return Response(HTTPStatus.OK, JSON, json.dumps(report).encode() + b"\n")

@@ -1,0 +1,211 @@
+"""The JSON reports of `settlement show --json`, ``GET /v1/ledger`` and ``GET /v1/status`` (docs/spec/settlement.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import asdict
+from typing import Final
+
+from gateway.settlement.accounting.drawers import drawer_fields
+from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.overview import LedgerOverview
+from gateway.settlement.accounting.results import ImplicatedDevice, LedgerTotals, PostedConflict
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.rules import RULES_LATEST
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.wristbands.losses import REASON_TEXTS
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.risk import Risk, assess_event
+
+LISTED_MAX: Final = 1000
+"""The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""
+
+
+def ledger_report(ledger: VenueLedger) -> dict[str, object]:
+    """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
+    totals, conflicts = ledger.totals(), ledger.conflicts(ENTRY_SEQ_MAX)
+    return {
+        **ledger_counts(totals),
+        "epoch": ledger.epoch.hex(),
+        "accounts": {account.name.lower(): totals.accounts[account] for account in Account},
+        "sales_minor": -totals.accounts[Account.VENUE_SALES],
+        "balanced": totals.balanced,
+        "heads": [
+            {"log": log.log_id.hex(), "heads": [{"seq": head.seq, "id": head.id.hex()} for head in log.heads]}
+            for log in ledger.heads()
+        ],
+        **total_risk(ledger, totals, conflicts)._asdict(),
+        "conflicts": [_conflict(conflict) for conflict in conflicts[:LISTED_MAX]],
+        **_trust_section(ledger),
+        "up_to_date": ledger.is_up_to_date,
+        **_takings_section(ledger),
+        **_anomalies_section(ledger),
+        **_devices_section(ledger.overview()),
+    }
+
+
+def total_risk(ledger: VenueLedger, totals: LedgerTotals, conflicts: Iterable[PostedConflict]) -> Risk:
+    """Return the event's amounts at risk and lost, given all its double spends."""
+    balances_minor = {account.name.lower(): balance for account, balance in totals.accounts.items()}
+    return assess_event((conflict.at_risk_minor for conflict in conflicts), balances_minor, ledger.credited_top_ups())
+
+
+def _devices_section(overview: LedgerOverview) -> dict[str, object]:
+    def describe(device: DeviceCertificate) -> dict[str, object]:
+        return {"device": device.name, "serial": str(device.serial), "heard_ms": overview.heard_ms.get(device.serial)}
+
+    return {
+        **overview.finality.fields(),
+        "open": [{**describe(bar.device), "runs_twice": bar.runs_twice} for bar in overview.unclosed_bars()],
+        "gateways": [describe(gateway) for gateway in overview.gateways],
+    }
+
+
+def _trust_section(ledger: VenueLedger) -> dict[str, object]:
+    return {
+        "named": [
+            {"device": device.name, "serial": str(device.serial), "cards": device.cards, "alone": device.alone}
+            for device in ledger.named_devices(LISTED_MAX)
+        ],
+        "contested": [
+            {"log": log.log_id.hex(), "device": log.author, "from_seq": log.from_seq, "heads": log.heads}
+            for log in ledger.contested_logs(LISTED_MAX)
+        ],
+        "revoked": [
+            {"log": log.log_id.hex(), "device": log.author, "number": log.number, "counted_to": log.counted_to}
+            for log in ledger.revoked_logs(LISTED_MAX)
+        ],
+        "set_aside": [
+            {"log": e.log_id.hex(), "device": e.author, "seq": e.seq, "entry": e.id.hex(), "reason": e.reason}
+            for e in ledger.set_aside(LISTED_MAX)
+        ],
+        "over_quota": [
+            {
+                "device": usage.device.name,
+                "serial": str(usage.device.serial),
+                "lane": usage.lane.name.lower(),
+                "entries_refused": usage.is_exceeded,
+            }
+            for usage in ledger.quotas.limited()
+        ],
+    }
+
+
+def _takings_section(ledger: VenueLedger) -> dict[str, object]:
+    takings = ledger.takings()
+    return {
+        "currency": None if (config := ledger.document()) is None else config.currency.code,
+        "sold": [
+            {
+                "device": sales.name,
+                "serial": str(sales.serial),
+                "sold_minor": sales.sold_minor,
+                "back_minor": sales.back_minor,
+                "vouchers_minor": sales.vouchers_minor,
+                "owed_minor": sales.owed_minor,
+                "deposits_charged_minor": sales.deposits_charged_minor,
+                "deposits_returned_minor": sales.deposits_returned_minor,
+                "tips_minor": sales.tips_minor,
+            }
+            for sales in takings.sold_by_device()
+        ],
+        "left": [
+            {"card": wristband.hex(), "wristband": wristband_number(wristband), "left_minor": left}
+            for wristband, left in ledger.left_on_wristbands(LISTED_MAX)
+        ],
+        "cash": drawer_fields(takings),
+    }
+
+
+def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
+    return {
+        "beyond_caps": [
+            {
+                "device": violation.device.name,
+                "serial": str(violation.device.serial),
+                "cap": violation.cap.name.lower(),
+                "period": violation.period,
+                "signed_minor": violation.signed_minor,
+                "cap_minor": violation.cap_minor,
+            }
+            for violation in ledger.beyond_caps()
+        ],
+        "losses": [
+            {
+                "account": loss.account.value,
+                "reason": loss.reason.value,
+                "text": REASON_TEXTS[loss.reason],
+                "amount_minor": loss.amount_minor,
+                "card": loss.card.hex(),
+                "wristband": wristband_number(loss.card),
+                "devices": list(loss.devices),
+            }
+            for loss in ledger.losses()[:LISTED_MAX]
+        ],
+        "missing": [asdict(taps) for taps in ledger.missing_taps(LISTED_MAX)],
+        "borne": [
+            {
+                "card": reimbursement.card.hex(),
+                "wristband": wristband_number(reimbursement.card),
+                "amount_minor": reimbursement.amount_minor,
+                "device": reimbursement.till,
+                "log": reimbursement.log_id.hex(),
+                "seq": reimbursement.seq,
+                "bought_at": reimbursement.bar,
+                "bought_minor": reimbursement.bought_minor,
+            }
+            for reimbursement in ledger.borne_by_venue(LISTED_MAX)
+        ],
+        "vouchers_used_twice": [
+            {"number": voucher.number, "sales": [asdict(sale) for sale in voucher.sales]}
+            for voucher in ledger.vouchers_used_twice()
+        ],
+    }
+
+
+def suspect_device_warning(device: ImplicatedDevice) -> str:
+    """Return the operator's warning about a device that is the only witness of many double spends."""
+    others = f", or at {' or '.join(device.like)}, in the same double spends" if device.like else ""
+    return (
+        f"look at {device.name}{others}: it is in the double spends of {device.cards} wristbands, and is the only "
+        f"witness in {device.alone} of them: no other device has read the records that it claims to have written. "
+        f"Either clones are used there, or the reader is forging taps. If it is missing or stolen: tapmesh venue "
+        f"revoke '{device.name}'"
+    )
+
+
+def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
+    """Return the service's name, epoch, newest supported rules version and counts."""
+    counts = ledger_counts(ledger.totals(scan=False))
+    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **counts}
+
+
+def ledger_counts(totals: LedgerTotals) -> dict[str, int]:
+    return {
+        "logs": totals.logs,
+        "entries": totals.entries,
+        "verified": totals.verified,
+        "taps": totals.taps,
+        "cards": totals.cards,
+    }
+
+
+def _conflict(conflict: PostedConflict) -> dict[str, object]:
+    return {
+        "card": conflict.card.hex(),
+        "consumed": conflict.consumed.hex(),
+        "at_risk_minor": conflict.at_risk_minor,
+        "lost_minor": conflict.lost_minor,
+        "resolution": conflict.resolution,
+        "taps": [
+            {
+                "log": tap.log_id.hex(),
+                "device": tap.author,
+                "seq": tap.seq,
+                "operation": tap.operation.name.lower(),
+                "amount_minor": tap.amount_minor,
+            }
+            for tap in conflict.taps
+        ],
+    }

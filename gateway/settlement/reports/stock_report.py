@@ -1,0 +1,82 @@
+"""Formats stock levels as text, CSV rows and JSON. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from gateway.settlement.accounting.stock import ProductStock
+from mesh.core.csv_export import NameCell
+from mesh.shell.service.status_text import truncate
+
+_NAME_CHARS: Final = 24
+_OVERSOLD_LISTED_MAX: Final = 5
+
+
+def stock_lines(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> Iterator[str]:
+    """Yield warnings, then a table with a line per bar and product."""
+    if not stocks:
+        yield "nothing was delivered yet: record deliveries with 'tapmesh stock deliver'"
+        return
+    for stock in stocks:
+        if stock.oversold:
+            yield f"oversold at {stock.bar}: {sum(stock.lacked)} {stock.product}, {_format_oversold(stock)}"
+    for bar in incomplete_bars:
+        yield f"entries that {bar} wrote before its last start have not arrived yet: it may have sold more"
+    headings = "".join(f"{heading:>10}" for heading in ("delivered", "sold", "shop", "left", "oversold"))
+    yield f"{'bar':<{_NAME_CHARS}}{'product':<{_NAME_CHARS}}{headings}"
+    for stock in stocks:
+        numbers = "".join(f"{quantity:>10,}" for quantity in _quantities(stock))
+        yield "".join(f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}" for name in (stock.bar, stock.product)) + numbers
+
+
+def stock_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
+    """Yield a CSV header and a row per bar and product."""
+    yield ("bar", "product", "delivered", "sold", "shop", "left", "oversold", "by")
+    for stock in stocks:
+        yield NameCell(stock.bar), NameCell(stock.product), *_quantities(stock), _format_oversold(stock)
+
+
+def withdrawal_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
+    """Yield a CSV header and a row per sale or shop order, in priority order."""
+    yield ("bar", "product", "receipt", "order", "number", "not there")
+    for stock in stocks:
+        for (buyer, quantity), shortfall in zip(stock.line, stock.lacked, strict=True):
+            receipt, order = (buyer, "") if isinstance(buyer, int) else ("", NameCell(buyer))
+            yield NameCell(stock.bar), NameCell(stock.product), receipt, order, quantity, shortfall
+
+
+def stock_report(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> dict[str, object]:
+    """Return the output of `tapmesh settlement stock --json`."""
+    return {
+        "stock": [
+            {
+                "bar": stock.bar,
+                "product": stock.product,
+                "delivered": stock.delivered,
+                "sold": stock.sold,
+                "shop": stock.ordered,
+                "left": stock.left,
+                "oversold": sum(stock.lacked),
+                "oversold_by": [
+                    {"receipt" if isinstance(buyer, int) else "order": buyer, "number": quantity}
+                    for buyer, quantity in stock.oversold
+                ],
+            }
+            for stock in stocks
+        ],
+        "behind": list(incomplete_bars),
+    }
+
+
+def _quantities(stock: ProductStock) -> tuple[int, ...]:
+    return stock.delivered, stock.sold, stock.ordered, stock.left, sum(stock.lacked)
+
+
+def _format_oversold(stock: ProductStock) -> str:
+    """List the most recent oversold sales and orders, whose customers may still be waiting."""
+    names = [
+        f"receipt {buyer}" if isinstance(buyer, int) else f"order {buyer} of the shop" for buyer, _ in stock.oversold
+    ]
+    more = f"{len(names) - _OVERSOLD_LISTED_MAX} earlier ones, " if len(names) > _OVERSOLD_LISTED_MAX else ""
+    return more + ", ".join(names[-_OVERSOLD_LISTED_MAX:])

@@ -1,0 +1,172 @@
+"""`tapmesh settlement takings`: the sales of the event or of one night, from the ledger, a device or an archive."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import datetime
+from functools import cache, partial
+from pathlib import Path
+
+import click
+
+from gateway.settlement.accounting.sales_journal import stored_shifts
+from gateway.settlement.accounting.takings import TakingsReport, compute_takings
+from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.reports import takings_report
+from gateway.settlement.storage.opening import locate_ledger
+from mesh.commands.inspection import format_time
+from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
+from mesh.core.csv_export import encode_csv
+from mesh.core.currency import Currency
+from mesh.core.kinds import Role
+from mesh.errors import LocalError
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.service.night import open_holdings
+from mesh.shell.system.files import write_new_file
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.views.config.document import VenueConfig
+from mesh.views.lists.staff import cashier_names
+from mesh.views.night.holdings import Holdings, LogExtents
+from mesh.views.night.provisional import Finality, find_finality
+from mesh.views.night.scope import Scope, find_scope
+from mesh.views.register.sales import product_names
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """The queries that the command needs. They are valid while the source is open."""
+
+    logs: LogExtents
+    config: VenueConfig | None
+    cashiers: Mapping[int, str]
+    takings: Callable[[Scope], TakingsReport]
+    balances: Callable[[], Mapping[bytes, int]]
+
+    @classmethod
+    def of_ledger(cls, ledger: VenueLedger) -> _Source:
+        logs, takings = ledger.holdings(), partial(ledger.takings, _start_of_hour)
+        logs.fold_closes()
+        return cls(logs, ledger.document(), ledger.cashier_names(), takings, ledger.wristband_balances)
+
+    @classmethod
+    def of_holdings(cls, holdings: Holdings) -> _Source:
+        views = holdings.views
+
+        def takings(scope: Scope) -> TakingsReport:
+            name_of = product_names(views.catalogue.known())
+            return compute_takings(stored_shifts(holdings, scope), _start_of_hour, name_of)
+
+        def balances() -> dict[bytes, int]:
+            return {card: left for card in views.cards.cards() if (left := views.cards.account(card).balance_minor)}
+
+        return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
+
+
+@click.command("takings")
+@source_options
+@click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
+@click.option("--csv", "to_csv", type=FILE, help="Write a row for each device and hour to this file.")
+@click.option("--wristbands", "to_wristbands", type=FILE, help="Write each wristband's current balance to this file.")
+@click.option("--products", "to_products", type=FILE, help="Write sales by product to this file.")
+@decimal_comma_option
+def show_takings(
+    request: ReportRequest,
+    as_json: bool,
+    to_csv: Path | None,
+    to_wristbands: Path | None,
+    to_products: Path | None,
+    decimal_comma: bool,
+) -> None:
+    """Show takings by device, hour and product. Works while the service runs.
+
+    SOURCE is the directory of the ledger or of a device, or the archive of a night.
+
+    Each bar is owed its wristband and voucher sales, less its refunds. Hours follow the devices' clocks, in this
+    machine's time zone.
+
+    \b
+    Examples:
+      tapmesh settlement takings ./ledger --night 1 --csv friday.csv
+      tapmesh settlement takings night-2.zip --root venue.pem
+    """
+    with exit_on_error():
+        check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
+        with _open_source(request) as source:
+            if source.config is None:
+                raise LocalError(
+                    "the currency is unknown because no venue configuration has arrived: connect a gateway"
+                )
+            freeze_loaded_objects()
+            scope, currency = find_scope(source.logs.views, request.night), source.config.currency
+            report, finality = source.takings(scope), find_finality(source.logs, scope.night)
+            if as_json:
+                context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
+                echo(json.dumps(context | takings_report.takings_fields(report, source.cashiers) | finality.fields()))
+            else:
+                echo_lines(_text_lines(report, currency, source.cashiers, scope, finality))
+            encode = partial(encode_csv, decimal_comma=decimal_comma)
+            for file, rows in (
+                (to_products, takings_report.product_rows(report.products, currency)),
+                (to_csv, takings_report.takings_rows(report, currency, _format_hour)),
+            ):
+                if file is not None:
+                    write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
+            if to_wristbands is not None:
+                balances = takings_report.wristband_rows(source.balances(), currency)
+                write_new_file(to_wristbands, encode(find_finality(source.logs).mark_rows(balances)))
+                if request.night is not None:
+                    click.echo(f"Note: the balances in {to_wristbands} include all nights.", err=True)
+
+
+@contextmanager
+def _open_source(request: ReportRequest) -> Iterator[_Source]:
+    path = request.path
+    if path.is_file():
+        with open_verified_archive(request) as archive:
+            yield _Source.of_holdings(archive.holdings)
+        return
+    root, certificate = read_device_certificates(path)
+    if Role.SETTLEMENT not in certificate.roles:
+        with open_holdings(path) as holdings:
+            yield _Source.of_holdings(holdings)
+        return
+    store = locate_ledger(path, root)
+    if (warning := store.warning()) is not None:
+        click.echo(f"Note: {warning}", err=True)
+    with store.read() as ledger:
+        yield _Source.of_ledger(ledger)
+
+
+def _text_lines(
+    report: TakingsReport, currency: Currency, cashiers: Mapping[int, str], scope: Scope, finality: Finality
+) -> Iterator[str]:
+    if scope.night is not None:
+        yield f"Takings, {scope.title}"
+    yield from takings_report.takings_lines(report, currency, _format_hour)
+    for table in (
+        takings_report.payment_lines(report, currency),
+        takings_report.cashier_lines(report, currency, cashiers),
+        takings_report.product_lines(report.products, currency),
+        finality.lines(),
+    ):
+        if lines := list(table):
+            yield from ("", *lines)
+
+
+@cache
+def _start_of_hour(time_ms: int) -> int:
+    """Round down to the local hour. The UTC offset may not be a whole number of hours."""
+    try:
+        moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
+    except (ValueError, OverflowError, OSError):
+        return time_ms  # Devices can sign times that are out of range.
+    return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
+
+
+def _format_hour(start_ms: int) -> str:
+    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)
