@@ -1,7 +1,7 @@
 """A virtual-time network of overlays, for testing the graph that they form.
 
 Discovery reaches each device after a random delay. A dial takes milliseconds, or times out if the peer is unreachable.
-A device without power is detected only by the idle timeout.
+A device without power is detected only by the idle timeout. The production `LinkPolicy` admits the links.
 """
 
 from __future__ import annotations
@@ -13,9 +13,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Role
 from mesh.limits import DIAL_S_MAX
 from mesh.replication import overlay_events
-from mesh.replication.overlay import LINKS_WANTED, TAKE_TURNS, Overlay
+from mesh.replication.link_policy import Admitted, Connection, LinkPolicy
+from mesh.replication.overlay import LINKS_WANTED, Overlay
 from mesh.replication.overlay_gateway import GatewayOverlay
 
 HEARD_S: Final = (0.1, 1.3)
@@ -33,6 +36,8 @@ class Node:
     zone: str
     overlay: Overlay
     bridges: bool
+    certificate: DeviceCertificate
+    policy: LinkPolicy
     on: bool = True
     links: dict[int, str] = field(default_factory=dict)
     dialled: list[tuple[float, str]] = field(default_factory=list)
@@ -62,10 +67,12 @@ class Overlays:
     # -- Devices ---------------------------------------------------------------------------------------------------
 
     def add(self, zone: str = "north", *, bridges: bool = False, kept: tuple[str, ...] = ()) -> Node:
-        name = f"{self.chance.getrandbits(64):016x}"
+        roles, key = frozenset({Role.COURIER if bridges else Role.READER}), self.chance.randbytes(8)
+        certificate = DeviceCertificate(b"", len(self.nodes), "", roles, key, key)
+        name = certificate.node
         jitter = random.Random(name).uniform
         overlay = Overlay(name, zone, jitter, self.now, bridges, kept, self._wanted)
-        node = self.nodes[name] = Node(name, zone, overlay, bridges)
+        node = self.nodes[name] = Node(name, zone, overlay, bridges, certificate, LinkPolicy(certificate, ()))
         self.feed(node, overlay_events.Tick())
         return node
 
@@ -151,21 +158,29 @@ class Overlays:
                 self._close(node, number, reason)
 
     def _connect(self, node: Node, peer: Node, candidate: str) -> None:
-        rooms = (
-            node.overlay.has_room(peer.name, self.now, bridges=peer.bridges, candidate=candidate),
-            peer.overlay.has_room(node.name, self.now, bridges=node.bridges, candidate=None),
-        )
-        if not peer.on or peer.name in node.links.values() or not all(rooms):
-            self.feed(node, overlay_events.DialFailed(candidate, peer.name))
+        if not (node.on and peer.on):
+            self.feed(node, overlay_events.DialFailed(candidate))
             return
         self._numbers += 1
         number = self._numbers
-        for one, other, dialled in ((node, peer, candidate), (peer, node, None)):
-            one.links[number] = other.name
-            one.most = max(one.most, sum(self.nodes[name].zone == one.zone for name in one.links.values()))
-            self.feed(one, overlay_events.LinkOpened(number, other.name, other.bridges, dialled))
-            self.after(HELLO_S, partial(self._notify, one, overlay_events.LinkReady(number, other.zone)))
-            self.after(IN_STEP_S, partial(self._notify, one, overlay_events.LinkInSync(number)))
+        if not isinstance(self._admit(node, peer, number, candidate), Admitted):
+            self.feed(node, overlay_events.DialFailed(candidate, peer.name))
+        elif not isinstance(decision := self._admit(peer, node, number, None), Admitted):
+            self._close(node, number, decision.reason)
+        else:
+            for one, other in ((node, peer), (peer, node)):
+                one.most = max(one.most, sum(self.nodes[name].zone == one.zone for name in one.links.values()))
+                self.after(HELLO_S, partial(self._notify, one, overlay_events.LinkReady(number, other.zone)))
+                self.after(IN_STEP_S, partial(self._notify, one, overlay_events.LinkInSync(number)))
+
+    def _admit(self, node: Node, peer: Node, number: int, candidate: str | None):
+        decision = node.policy.admit(number, Connection(peer.certificate, None, candidate), node.overlay, self.now)
+        if isinstance(decision, Admitted):
+            node.links[number] = peer.name
+            self.feed(node, decision.opened)
+            if decision.replaces is not None:
+                self._close(node, decision.replaces.link, decision.replaces.reason)
+        return decision
 
     def _notify(self, node: Node, event: overlay_events.LinkReady | overlay_events.LinkInSync) -> None:
         if event.link in node.links:
@@ -178,7 +193,7 @@ class Overlays:
         other = self.nodes[peer]
         if other.links.get(number) == node.name:
             self.after(HELLO_S, lambda: self._close(other, number, reason))
-        self.feed(node, overlay_events.LinkClosed(number, wait_turn=reason == TAKE_TURNS))
+        self.feed(node, node.policy.on_closed(number, reason, self.now))
 
     def lose(self, node: Node, of: Node) -> None:
         """Discovery tells a device that another left."""
