@@ -11,10 +11,11 @@ from mesh.views.night.completeness import DeviceProgress
 from mesh.views.night.report import DeviceState
 
 SCENARIO = find_scenario("three-nights")
+SEEDS = range(1, 21)
 
 
 @pytest.mark.proves("B7")
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 21))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in SEEDS[1:])])
 def test_complete_is_never_reported_while_a_sale_is_missing(seed):
     result = play(SCENARIO, seed)
     assert result.violations == (), replay_command(SCENARIO.name, seed)
@@ -22,7 +23,8 @@ def test_complete_is_never_reported_while_a_sale_is_missing(seed):
 
 
 def false_verdicts():
-    results = (play(SCENARIO, seed) for seed in range(1, 6))
+    """Return the first false verdict in the seeds that the test above runs."""
+    results = (play(SCENARIO, seed) for seed in SEEDS)
     found = (one for result in results for one in result.violations if one.check is Invariant.NIGHT_COMPLETE)
     return next(found).sentence
 
