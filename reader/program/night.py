@@ -33,6 +33,9 @@ from reader.program.closing import unfinished_taps
 from reader.register.reply import RegisterReply, notice_reply
 
 POLL_S: Final = 0.2
+FOLLOW_TIME_SHARE: Final = 0.01
+"""Every bar's first sale prompts a look at the night. Looks that change nothing get this share of the event loop."""
+FOLLOW_PAUSE_S_MAX: Final = 5.0
 CLOSED_S: Final = 15.0
 """Display time of the reply to a close, which has two sentences."""
 FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
@@ -94,17 +97,20 @@ class NightKeeper:
         if self.night != ReaderNight(1):
             announce(_night_reply(self.night))
         while True:
+            pause_s = POLL_S
             if seen != (seen := (views.closes.version, views.trust.version)):
                 await self._device.precedence.yield_to_tap()
                 async with self._lock:
-                    before, step = self.night, await self._follow()
+                    began, before, step = trio.current_time(), self.night, await self._follow()
                 if step is not None and step.close is not None:
                     show(_closed_reply(step.close, self.night, by_office=True))
                 elif self.night != before:
                     announce(
                         _night_reply(self.night, is_reopened=before.is_closed and before.number == self.night.number)
                     )
-            await trio.sleep(POLL_S)
+                elif step is None:
+                    pause_s = min(max(POLL_S, (trio.current_time() - began) / FOLLOW_TIME_SHARE), FOLLOW_PAUSE_S_MAX)
+            await trio.sleep(pause_s)
 
     async def _follow(self) -> Step | None:
         has_room = self._device.usage(Lane.MONEY).share < FOLLOW_QUOTA_SHARE_MAX

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 
-from mesh.entries.night import EVERY_NIGHT, PREFIX_BYTES, NightEndBody, WriteOffBody, serial_suffix
+from mesh.entries.night import EVERY_NIGHT, PREFIX_BYTES, CloseBody, NightEndBody, WriteOffBody, serial_suffix
 from mesh.entries.night_mark import SignOffType
 from mesh.limits import NIGHTS_MAX
 from mesh.views.device_views import DeviceViews
@@ -36,8 +36,9 @@ class UnnumberedHistory:
             serial_suffix(record.device.serial) + log_id[:PREFIX_BYTES]: self._earliest[log_id]
             for record in records
             for log_id in record.logs
-            if record.is_trusted(log_id) and views.closes.has_sales(log_id)
+            if self._earliest[log_id] > 1 and record.is_trusted(log_id) and views.closes.has_sales(log_id)
         }
+        """The night of each log with sales after the first night, by the name that a CLOSE gives it."""
         for record in records:
             self._add_closes(record)
 
@@ -63,11 +64,17 @@ class UnnumberedHistory:
                 entries, previous = [one for one in entries if one.id not in part.passed_closes], night
         for entry in entries:
             if entry.body.is_final and self._views.closes.companion(entry) is None:
-                items = entry.body.seen_logs() | {suffix + head.log_id[:PREFIX_BYTES] for head in entry.body.money}
-                heard = max((self._seen.get(item, 1) for item in items), default=1)
+                heard = self._newest_heard(entry.body, suffix)
                 due = next(night for night in count(previous + 1) if not self._is_excused(record, night))
                 previous = max(previous, min(heard, due))
                 record.closes.append(close_from(entry, previous))
+
+    def _newest_heard(self, close: CloseBody, suffix: bytes) -> int:
+        """Return the newest night in which the author of a close knew of a sale."""
+        if not self._seen:
+            return 1
+        items = close.seen_logs() | {suffix + head.log_id[:PREFIX_BYTES] for head in close.money}
+        return max((self._seen[item] for item in self._seen.keys() & items), default=1)
 
     def _parts(self, record: DeviceRecord) -> Iterator[tuple[int, InferredPart]]:
         return ((night, part) for night, part in self._inferred if part.device.serial == record.device.serial)

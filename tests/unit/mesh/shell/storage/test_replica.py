@@ -8,6 +8,7 @@ import trio
 from mesh.limits import REPLICA_SYNC_S
 from mesh.shell.storage.replica import PROMPT_COMMITS, Replica
 from mesh.shell.storage.store import BatchStore, Durability
+from tests.support.inline_threads import run_inline
 
 LOG = bytes(16)
 WRITES_PER_S = 100
@@ -25,11 +26,6 @@ class TimedStore(BatchStore):
         with super().transaction():
             yield
         self.commits.append(trio.current_time())
-
-
-async def run_inline(work, *, limiter=None):
-    await trio.lowlevel.checkpoint()
-    return work()
 
 
 class Traffic:

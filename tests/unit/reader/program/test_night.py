@@ -1,0 +1,29 @@
+"""How often a reader looks for a new night."""
+
+import pytest
+import trio
+
+from mesh.core.kinds import Role
+from mesh.shell.devices.device import open_device
+from mesh.shell.system.runtime import Runtime
+from reader.program import night
+from tests.support.factory import Venue
+from tests.support.inline_threads import run_inline
+
+
+@pytest.mark.parametrize(("cost_s", "pause_s"), [(0, night.POLL_S), (0.02, 2), (1, night.FOLLOW_PAUSE_S_MAX)])
+async def test_costly_looks_that_change_nothing_are_spaced_out(tmp_path, monkeypatch, autojump_clock, cost_s, pause_s):
+    directory, looks = Venue().device("bar", Role.READER).write_directory(tmp_path / "bar"), []
+
+    def slow_look(views, certificate):
+        looks.append(trio.current_time())
+        autojump_clock.jump(cost_s)
+        views.closes.version += 1  # Meanwhile, another bar has made its first sale.
+        if len(looks) == 2:
+            scope.cancel()
+
+    monkeypatch.setattr(night, "follow_step", slow_look)
+    async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
+        with trio.CancelScope() as scope:
+            await night.NightKeeper(device, list, lambda: False).follow(pytest.fail, pytest.fail)
+    assert looks[1] - looks[0] == pytest.approx(cost_s + pause_s)
