@@ -31,6 +31,7 @@ from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.net.tls_stream import TlsStream
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -53,7 +54,7 @@ def _wire_bytes(network: Network) -> int:
     """Sum the bytes received on all links, including TLS overhead (`tcpi_bytes_received` in Linux's `tcp_info`)."""
     total = 0
     for link in network.links.values():
-        assert isinstance(link.stream, trio.SSLStream), "the benchmark uses TLS links"
+        assert isinstance(link.stream, TlsStream), "the benchmark uses TLS links"
         info = link.stream.transport_stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
         total += struct.unpack_from("Q", info, 128)[0]
     return total

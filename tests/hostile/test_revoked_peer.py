@@ -16,6 +16,7 @@ from mesh.replication.messages import Bye, Want
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.link import Link
 from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls_stream import TlsStream
 from tests.support.replication.hostile_peers import RawLink, hello, scene
 
 pytestmark = pytest.mark.proves("M7")
@@ -29,7 +30,7 @@ TOO_MUCH: Final = 220
 async def wait_until_blocked(link: Link) -> None:
     """Wait until the victim's write blocks on backpressure."""
     stream = link.stream
-    assert isinstance(stream, trio.SSLStream)
+    assert isinstance(stream, TlsStream)
     rounds = 0
     while rounds < 5_000:
         await trio.lowlevel.checkpoint()

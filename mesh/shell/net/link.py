@@ -24,6 +24,8 @@ CHUNKS_PER_READ: Final = 4
 """About one megabyte per read from the store."""
 GOODBYE_S: Final = 0.5
 """The time that a closing link has to deliver its `Bye` message before it is aborted."""
+_TIMER_SLACK_S: Final = 0.2
+"""The stall timer may be early by this much, so that a busy link does not move it for every read."""
 WENT_AWAY: Final = "the peer went away"
 CONNECTION_LOST: Final = "the connection was lost"
 
@@ -90,13 +92,15 @@ class Link:
         while True:
             with trio.move_on_at(self._detector.deadline) as self._stall_timer:
                 await trio.sleep_forever()
-            for event in self._detector.on_stalled(trio.current_time()):
-                device.post(event)
+            if (now := trio.current_time()) >= self._detector.deadline:
+                for event in self._detector.on_stalled(now):
+                    device.post(event)
 
     def _record_read(self, device: Host) -> None:
         for event in self._detector.on_read(trio.current_time()):
             device.post(event)
-        self._stall_timer.deadline = self._detector.deadline
+        if self._detector.deadline > self._stall_timer.deadline + _TIMER_SLACK_S:
+            self._stall_timer.deadline = self._detector.deadline
 
     async def _read(self, device: Host, scope: trio.CancelScope) -> None:
         while True:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import trio
 
 from mesh.replication.slow_links import LinkTiming
+from mesh.shell.net.tls_stream import TlsStream
 
 WRITE_BYTES_MIN: Final = 2048
 WRITE_S: Final = 0.5
@@ -33,7 +34,7 @@ class TcpMonitor:
     """Statistics of the TCP connection under a stream. A stream without them counts as fast."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
-        self._transport = stream.transport_stream if isinstance(stream, trio.SSLStream) else stream
+        self._transport = stream.transport_stream if isinstance(stream, TlsStream) else stream
         self._bytes_per_s = 0.0
         self._acknowledged_bytes = 0
         self._measured_at = trio.current_time()

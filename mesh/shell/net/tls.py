@@ -14,7 +14,7 @@ from __future__ import annotations
 import socket
 import ssl
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -22,6 +22,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_cer
 from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX
 from mesh.shell.identity.keys import CERTIFICATE_FILE, LINK_KEY_FILE, Identity
+from mesh.shell.net.tls_stream import TlsStream
 from mesh.shell.system.files import read_private_file
 from mesh.shell.system.pem import load_cert_chain
 
@@ -34,39 +35,12 @@ _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
 _Stream = TypeVar("_Stream", bound=trio.abc.Stream)
 
 
-class _FullReads(ssl.SSLObject):
-    """An `SSLObject` that reads all buffered records instead of one (16 KiB), to amortise trio's per-read cost."""
-
-    def read(self, size: int = 1024, buffer: Any = None) -> Any:
-        first = super().read(size, buffer)
-        if buffer is not None or not first:
-            return first
-        parts, remaining = [first], size - len(first)
-        while remaining > 0:
-            try:
-                part = super().read(remaining)
-            except ssl.SSLError:
-                # No more data for now. If this was EOF or a real error, the next read raises it again.
-                break
-            if not part:
-                break
-            parts.append(part)
-            remaining -= len(part)
-        return b"".join(parts)
-
-
 class NoPeerCertificate(PeerError):
     """The peer presented no certificate."""
 
 
 class HandshakeRefused(PeerError):
     """The handshake failed: wrong venue, wrong protocol, missing certificate or broken connection."""
-
-
-def with_full_reads(context: ssl.SSLContext) -> ssl.SSLContext:
-    """Enable large reads on `context` for bulk transfers. Not for HTTP servers, which limit the size of a read."""
-    context.sslobject_class = _FullReads
-    return context
 
 
 def server_context(identity: Identity) -> ssl.SSLContext:
@@ -85,7 +59,7 @@ class SilentDisconnect(HandshakeRefused):
     """The client disconnected without sending anything, as port monitors do."""
 
 
-async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
+async def handshake(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
     """Return the authenticated peer, or raise `PeerError`. The caller sets the deadline and closes the stream."""
     if stream.server_side and not await _peek_first_byte(stream.transport_stream):
         raise SilentDisconnect("the client disconnected without sending data")
@@ -98,8 +72,7 @@ async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceC
 
 def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
     """Return the ALPN name that the handshake agreed on, if any."""
-    protocol: str | None = stream.selected_alpn_protocol() if isinstance(stream, trio.SSLStream) else None
-    return protocol
+    return stream.selected_alpn_protocol() if isinstance(stream, TlsStream | trio.SSLStream) else None
 
 
 async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | None:
@@ -128,7 +101,7 @@ async def _peek_first_byte(stream: trio.abc.Stream) -> bool:
         return False
 
 
-def peer_certificate(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
+def peer_certificate(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
     """Return the peer's validated certificate after the handshake, or raise :class:`PeerError`."""
     der = stream.getpeercert(binary_form=True)
     if not isinstance(der, bytes):

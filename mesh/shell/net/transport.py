@@ -17,7 +17,8 @@ from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, discovery
 from mesh.shell.net.listeners import open_listeners
-from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, handshake, server_context, with_full_reads
+from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, handshake, server_context
+from mesh.shell.net.tls_stream import TlsListener, TlsStream
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,21 +49,21 @@ class TlsTransport:
     def __init__(self, identity: Identity, report: Callable[[str], None] = lambda text: None) -> None:
         self._report = report
         self._root = identity.root
-        self._server = with_full_reads(server_context(identity))
-        self._client = with_full_reads(client_context(identity))
+        self._server = server_context(identity)
+        self._client = client_context(identity)
         self._server.set_alpn_protocols([LINK_PROTOCOL, PROBE_PROTOCOL])
         self._client.set_alpn_protocols([LINK_PROTOCOL])
 
     async def listen(self, host: str, port: int) -> BoundListeners:
         listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)
-        secured = [trio.SSLListener(listener, self._server) for listener in listeners]
+        secured = [TlsListener(listener, self._server) for listener in listeners]
         return BoundListeners(secured, port)
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
-        return trio.SSLStream(await trio.open_tcp_stream(host, port), self._client)
+        return TlsStream(await trio.open_tcp_stream(host, port), self._client, server_side=False)
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
-        assert isinstance(stream, trio.SSLStream), "the stream must come from this transport"
+        assert isinstance(stream, TlsStream), "the stream must come from this transport"
         return await handshake(stream, self._root)
 
     def discovery(

@@ -1,23 +1,20 @@
 """Mutual TLS 1.3 handshakes over loopback, including rejected peers."""
 
 import contextlib
+import random
 import socket
 import ssl
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.shell.net.tls import (
-    HandshakeRefused,
-    SilentDisconnect,
-    client_context,
-    handshake,
-    server_context,
-    with_full_reads,
-)
+from mesh.shell.net.tls import HandshakeRefused, SilentDisconnect, client_context, handshake, server_context
+from mesh.shell.net.tls_stream import TlsStream
 from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
 from tests.support.devices.enrolment import enrol
@@ -40,7 +37,7 @@ def stranger(tmp_path):
 
 async def _serve(stream, identity, outcomes):
     """Record the result of the handshake, and greet an accepted peer."""
-    tls = trio.SSLStream(stream, server_context(identity), server_side=True)
+    tls = TlsStream(stream, server_context(identity), server_side=True)
     try:
         peer = await handshake(tls, identity.root)
     except PeerError as error:
@@ -108,7 +105,7 @@ async def test_device_of_a_foreign_venue_is_rejected(bar_a, stranger):
 @pytest.mark.proves("M7")
 async def test_device_refuses_a_server_of_a_foreign_venue(bar_a, stranger):
     async with _listening(stranger) as (port, outcomes):
-        tls = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_a))
+        tls = TlsStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_a), server_side=False)
         with pytest.raises(HandshakeRefused, match="not issued by this venue"):
             await handshake(tls, bar_a.root)
         await trio.aclose_forcefully(tls)
@@ -174,45 +171,83 @@ def test_link_key_that_others_can_read_opens_no_link(bar_a):
         server_context(bar_a)
 
 
-def _connected_pair(server, client):
-    """Two ends in memory after their handshake; bytes put into the third reach the client."""
-    to_client, to_server, out = ssl.MemoryBIO(), ssl.MemoryBIO(), ssl.MemoryBIO()
-    one = server_context(server).wrap_bio(to_server, out, server_side=True)
-    other = with_full_reads(client_context(client)).wrap_bio(to_client, to_server)
-    for _ in range(3):
-        for end in (other, one):
-            with contextlib.suppress(ssl.SSLWantReadError):
-                end.do_handshake()
-            to_client.write(out.read())
-    one.write(b"first")
-    one.write(b"second")
-    to_client.write(out.read())
-    return one, other, to_client
+@asynccontextmanager
+async def connected_pair(ours, theirs, *, server_side=True):
+    """Yield a link's stream and its peer, which uses trio's implementation as earlier releases do."""
+    near, far = map(trio.SocketStream, trio.socket.socketpair())
+    contexts = (server_context(ours), client_context(theirs))
+    contexts = contexts if server_side else (client_context(ours), server_context(theirs))
+    stream = TlsStream(near, contexts[0], server_side=server_side)
+    peer = trio.SSLStream(far, contexts[1], server_side=not server_side)
+    async with stream, far:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stream.do_handshake)
+            nursery.start_soon(peer.do_handshake)
+        yield stream, peer
 
 
-def test_one_read_takes_every_record_that_has_arrived(bar_a, bar_b):
-    _, client, _ = _connected_pair(bar_a, bar_b)
-    assert client.read(7) == b"firstse"
-    assert client.read(100) == b"cond"
-    with pytest.raises(ssl.SSLWantReadError):
-        client.read(100)
+async def test_one_read_takes_every_record_that_has_arrived(bar_a, bar_b):
+    async with connected_pair(bar_a, bar_b) as (stream, peer):
+        await peer.send_all(b"first")
+        await peer.send_all(b"second")
+        assert await stream.receive_some(7) == b"firstse"
+        assert await stream.receive_some(100) == b"cond"
 
 
-@pytest.mark.parametrize("end", ["closed", "truncated", "forged"])
-def test_buffered_data_is_read_before_eof(bar_a, bar_b, end):
-    server, client, wire = _connected_pair(bar_a, bar_b)
-    if end == "closed":
-        with contextlib.suppress(ssl.SSLWantReadError):
-            server.unwrap()
-    if end != "forged":
-        wire.write_eof()
-    else:
-        wire.write(b"\x17\x03\x03\x00\x20" + bytes(32))
-    assert client.read(100) == b"firstsecond"
-    if end == "forged":
-        with pytest.raises(ssl.SSLError):
-            client.read(100)
-    else:
-        # Python versions differ in whether a repeated read at EOF raises.
-        with contextlib.suppress(ssl.SSLError):
-            assert client.read(100) == b""
+@pytest.mark.parametrize("server_side", [True, False])
+async def test_both_ends_send_more_than_the_socket_buffers_at_once(bar_a, bar_b, server_side):
+    data = random.Random(1).randbytes(3_000_000)
+
+    async def receive(stream):
+        received = bytearray()
+        while len(received) < len(data):
+            received += await stream.receive_some()
+        assert received == data
+
+    async with connected_pair(bar_a, bar_b, server_side=server_side) as ends, trio.open_nursery() as nursery:
+        for end in ends:
+            nursery.start_soon(end.send_all, data)
+            nursery.start_soon(receive, end)
+
+
+@pytest.mark.parametrize("end", ["closed", "dropped", "truncated", "corrupt"])
+async def test_data_is_read_before_the_end_or_the_error_that_follows_it(bar_a, bar_b, end):
+    async with connected_pair(bar_a, bar_b) as (stream, peer):
+        await peer.send_all(b"last words")
+        if end == "closed":
+            await peer.aclose()
+        else:
+            tail = {"dropped": 0, "truncated": 10, "corrupt": 37}[end]
+            await peer.transport_stream.send_all((b"\x17\x03\x03\x00\x20" + bytes(32))[:tail])
+            await peer.transport_stream.aclose()
+        assert await stream.receive_some() == b"last words"
+        for _ in range(2):
+            if end == "closed":
+                assert await stream.receive_some() == b""
+            else:
+                with pytest.raises(trio.BrokenResourceError) as raised:
+                    await stream.receive_some()
+                assert isinstance(raised.value.__cause__, ssl.SSLError)
+
+
+async def test_cancelled_read_loses_nothing_and_cancelled_write_breaks_the_stream(bar_a, bar_b):
+    async with connected_pair(bar_a, bar_b) as (stream, peer):
+        await peer.send_all(b"kept")
+        for operation in (stream.receive_some, partial(stream.send_all, b"lost")):
+            with trio.move_on_after(0):
+                await operation()
+        assert await stream.receive_some() == b"kept"
+        with pytest.raises(trio.BrokenResourceError):
+            await stream.send_all(b"more")
+
+
+async def test_closing_ends_a_waiting_read(bar_a, bar_b):
+    async def read(stream):
+        for _ in range(2):
+            with pytest.raises(trio.ClosedResourceError):
+                await stream.receive_some()
+
+    async with connected_pair(bar_a, bar_b) as (stream, _), trio.open_nursery() as nursery:
+        nursery.start_soon(read, stream)
+        await trio.testing.wait_all_tasks_blocked()
+        await stream.aclose()
