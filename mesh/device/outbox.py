@@ -13,7 +13,7 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 from mesh.device.chunks import read_chunk, split_chunk
@@ -22,6 +22,7 @@ from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
+from mesh.replication.plumtree import PUSHED_BYTES_MAX
 from mesh.replication.priority import transfer_rank
 
 COALESCE_BYTES: Final = 64 * 1024
@@ -46,6 +47,24 @@ class LogTransfer:
     """Sent before the first chunk of a response."""
     covered_seq: int = -1
     """Entries up to this seq are left out, because an earlier response on the link carries them."""
+
+    def use_blob(self) -> None:
+        """Take the entries from the effect instead of the store, if it carries them."""
+        effect = self.effect
+        if effect.blob:
+            first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
+            self.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
+            self.segments = []
+
+    def extend(self, push: Serve) -> None:
+        """Append a later push to this one, which has not started. The result stays in memory while it is small."""
+        self.segments = merge_segments(self.effect.segments, push.segments)
+        blob = self.effect.blob + push.blob
+        is_complete = self.effect.blob and push.blob and len(self.segments) == 1
+        blob = blob if is_complete and len(blob) <= PUSHED_BYTES_MAX else b""
+        self.effect = replace(self.effect, segments=tuple(self.segments), blob=blob)
+        self.chunks.clear()
+        self.use_blob()
 
     def read(self, store: BatchSource, log_key: bytes, pieces_max: int) -> Located | None:
         """Read ahead up to `pieces_max` chunks. `log_key` is the public key of the log's author.
@@ -108,10 +127,10 @@ class Outbox:
         if self._is_closed:
             return
         if queued is not None:
-            queued.segments = merge_segments(queued.segments or queued.effect.segments, effect.segments)
-            queued.chunks.clear()
+            queued.extend(effect)
             return
         transfer = LogTransfer(effect, list(effect.segments), effect.pushed)
+        transfer.use_blob()
         self.transfers[transfer] = self._arrivals = self._arrivals + 1
         same_log = self._by_log.setdefault(effect.log_id, deque())
         same_log.append(transfer)
@@ -124,10 +143,6 @@ class Outbox:
             if (earlier := self._responses.get(effect.log_id)) is not None:
                 transfer.covered_seq = _covered_seq(earlier.effect, effect)
             self._responses[effect.log_id] = transfer
-        if effect.blob:
-            first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
-            transfer.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
-            transfer.segments = []
 
     def close(self) -> None:
         """Cancel all transfers. Frames, such as the final `Bye`, can still be sent."""

@@ -186,15 +186,28 @@ class Frontier:
         """The inverse of `_log_digests`, by truncated digest."""
         self._main_digest: bytes | None = None
         self._quarantine_digest: bytes | None = None
+        self._digest: bytes | None = None
+        self._entry_counts: dict[bytes, int] = {}
+        self._uncounted: set[bytes] = set()
+        """Logs that have changed since their entries were counted."""
+
+    def count_entries(self) -> int:
+        """Count the entries of all logs, including forks and detached segments."""
+        for log_id in self._uncounted & self.logs.keys():
+            self._entry_counts[log_id] = entry_count([self.logs[log_id]])
+        self._uncounted.clear()
+        return sum(self._entry_counts.values())
 
     # -- Digests ---------------------------------------------------------------------------------------------------
 
     def digest(self) -> bytes:
         """Return a 32-byte digest of all logs, quarantined or not. Equal digests mean equal sets of entries."""
-        if self.quarantined.isdisjoint(self.logs):
-            return self.main_digest()
-        buckets = [_combine_digests(map(self._log_digest, bucket)) for bucket in self._buckets]
-        return hashlib.sha256(b"".join(buckets)).digest()
+        if self._digest is None:
+            buckets = self.bucket_digests()
+            for index in {log_id[0] % BUCKETS_COUNT for log_id in self.stored_quarantined()}:
+                buckets[index] = _combine_digests(map(self._log_digest, self._buckets[index]))
+            self._digest = hashlib.sha256(b"".join(buckets)).digest()
+        return self._digest
 
     def main_digest(self) -> bytes:
         """Return a 32-byte digest of the logs that are not quarantined."""
@@ -254,7 +267,8 @@ class Frontier:
         if (digest := self._log_digests.pop(log_id, None)) is not None:
             self._logs_by_digest.pop(digest[:DIGEST_BYTES], None)
         self._bucket_digests[log_id[0] % BUCKETS_COUNT] = None
-        self._main_digest = self._quarantine_digest = None
+        self._digest = self._main_digest = self._quarantine_digest = None
+        self._uncounted.add(log_id)
 
     def holds(self, log_id: bytes, position: Position, allow_detached: bool) -> bool:
         """Return True if the cached ids show that `position` is stored, with all ancestors unless `allow_detached`."""

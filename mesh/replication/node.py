@@ -13,6 +13,8 @@ Both learn of missing entries, which :mod:`.fetch_scheduler` then requests. An i
 3. Its author must have quota left (:mod:`.admission`). Otherwise it is dropped, and the link stays open.
 4. :mod:`.ingest` classifies it as an extension, a duplicate, a fork or a detached segment.
 5. An `Accepted` effect tells the caller to store it, and it is pushed or announced to other peers.
+
+Under load, small batches of money and telemetry logs wait briefly before step 1 (:mod:`.deferral`).
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.broadcast_tree import BroadcastTrees
+from mesh.replication.deferral import DeferredMessages, LinkMessage
 from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
@@ -101,6 +104,7 @@ class Node:
             self.frontier, self._links, self._ingester, self._fetches, self._progress, self._backlog
         )
         self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
+        self._deferred = DeferredMessages(self.frontier)
         self._timer_at = math.inf
         """Lower bound for the next request timeout, keepalive or idle timeout."""
 
@@ -112,9 +116,12 @@ class Node:
         A peer's protocol violation is not raised: it becomes a `Close` effect for that link.
         """
         effects: list[Effect] = []
+        if isinstance(event, events.LinkDown) or (isinstance(event, events.Tick) and now >= self._deferred.due_at):
+            self._on_messages(self._deferred.take(now), now, effects)
         match event:
             case events.Received(link, data):
-                self._receive(link, data, now, effects)
+                if self._receive(link, data, now, effects):
+                    return effects
             case events.Tick():
                 self._tick(now, effects)
             case events.OwnAppended() | events.BatchImported() | events.ReadBackDone() | events.SignatureFailed():
@@ -144,7 +151,7 @@ class Node:
 
     def deadline(self) -> float:
         """Return the time of the next `Tick`, or infinity if no timer is pending."""
-        return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at)
+        return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at, self._deferred.due_at)
 
     def wanted_bytes(self, link: int) -> int:
         """Return the number of bytes that the link needs to make progress. The caller may buffer until then."""
@@ -291,18 +298,28 @@ class Node:
         self._anti_entropy.link_down(link_id)
         self._fetches.link_down(link_id)
 
-    def _receive(self, link_id: int, data: bytes, now: float, effects: list[Effect]) -> None:
+    def _receive(self, link_id: int, data: bytes, now: float, effects: list[Effect]) -> bool:
+        """Handle or defer the messages that `data` completes. Return True if there were some, and all now wait."""
         link = self._links.get(link_id)
         if link is None:
-            return
+            return False
         link.received_at = now
         try:
-            for message in link.session.receive(data):
-                self._on_message(link_id, link, message, now, effects)
-                if link_id not in self._links:
-                    return
+            received = link.session.receive(data)
         except PeerError as error:
             self._drop(link_id, str(error), effects)
+            return False
+        due = [item for message in received for item in self._deferred.add(link_id, message, now)]
+        self._on_messages(due, now, effects)
+        return bool(received) and not due
+
+    def _on_messages(self, group: list[LinkMessage], now: float, effects: list[Effect]) -> None:
+        for link_id, message in group:
+            if (link := self._links.get(link_id)) is not None:
+                try:
+                    self._on_message(link_id, link, message, now, effects)
+                except PeerError as error:
+                    self._drop(link_id, str(error), effects)
 
     def _on_message(
         self, link_id: int, link: PeerState, message: messages.Message, now: float, effects: list[Effect]

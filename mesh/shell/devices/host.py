@@ -8,7 +8,6 @@ A :class:`Host` passes events to the sans-I/O node, executes the resulting effec
 from __future__ import annotations
 
 import hashlib
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import partial
@@ -24,7 +23,7 @@ from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.ports import Application, Links, Store
 from mesh.replication import events
-from mesh.replication.frontier import Segment, entry_count
+from mesh.replication.frontier import Segment
 from mesh.replication.node import Node
 from mesh.shell.devices import host_notices as notices
 from mesh.shell.devices.checkpoints import Checkpointer
@@ -101,7 +100,7 @@ class Host:
         self._fork_writes: list[Callable[[Store], None]] = []
         self._fork_writes_lock = trio.Lock()
         self._nursery: trio.Nursery | None = None
-        self._timer_changed, self._next_tick_at = trio.Event(), -math.inf
+        self._timer = trio.CancelScope()
 
     # -- Public interface ------------------------------------------------------------------------------------------
 
@@ -192,8 +191,8 @@ class Host:
         """Pass an event to the node and apply its effects, without blocking on disk or network."""
         for effect in self.node.handle(event, trio.current_time()):
             self._apply_effect(effect)
-        if self.node.deadline() < self._next_tick_at:
-            self._timer_changed.set()
+        if (deadline := self.node.deadline()) < self._timer.deadline:
+            self._timer.deadline = deadline
 
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         """Record that a link closed, or broke if `has_failed`. Return True if both ends had accepted it."""
@@ -208,7 +207,7 @@ class Host:
     @property
     def entries_held(self) -> int:
         """The number of stored entries, including forks and detached segments."""
-        return entry_count(self.node.frontier.logs.values())
+        return self.node.frontier.count_entries()
 
     # -- Effects ---------------------------------------------------------------------------------------------------
 
@@ -352,10 +351,9 @@ class Host:
     async def _run_timer(self) -> None:
         """Tick the node at its deadlines rather than periodically, so that an idle device can sleep."""
         while True:
-            self._next_tick_at = self.node.deadline()
-            self._timer_changed = trio.Event()
-            with trio.move_on_at(self._next_tick_at):
-                await self._timer_changed.wait()
+            with trio.move_on_at(self.node.deadline()) as self._timer:
+                await trio.sleep_forever()
+            await self.precedence.yield_to_tap()
             if trio.current_time() >= self.node.deadline():
                 self.post(events.Tick())
 

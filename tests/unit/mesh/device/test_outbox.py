@@ -1,5 +1,8 @@
 """Ordering, merging and limits of a link's send queue."""
 
+import pytest
+
+from mesh.core.chain import encode_batch, split_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.device.outbox import COALESCE_BYTES, Outbox
@@ -8,6 +11,7 @@ from mesh.limits import OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
+from mesh.replication.plumtree import PUSHED_BYTES_MAX
 from mesh.testing.virtual.store import BatchPool, MemoryStore
 from tests.support.factory import Venue
 from tests.support.replication.batches import filled
@@ -71,10 +75,20 @@ def test_response_has_a_plan_and_starts_after_the_locator():
     assert blobs(data)[-1] == b"newer"
 
 
-def test_queued_pushes_merge_into_one_transfer():
+def test_small_pushes_merge_in_memory():
     outbox = Outbox()
-    for seq in range(4, 8):
-        outbox.serve(pushed(seq, b"one"))
+    for seq in range(4, 7):
+        outbox.serve(pushed(seq, encode_batch([LOG.entries[seq]])))
+    (message,) = messages_in(outbox.take()[0])
+    assert split_batch(message.count, message.blob) == LOG.entries[4:7]
+    assert outbox.to_read() is None
+
+
+@pytest.mark.parametrize("sizes", [(PUSHED_BYTES_MAX // 3,) * 4, (3, 0, 3, 3), (0, 3, 3, 3)])
+def test_pushes_that_are_large_or_not_in_memory_merge_into_one_read(sizes):
+    outbox = Outbox()
+    for seq, size in enumerate(sizes, 4):
+        outbox.serve(pushed(seq, bytes(size)))
     assert outbox.take()[0] == b""
     job = outbox.to_read()
     assert job is not None and job.segments == [Segment(0, 4, 7)]

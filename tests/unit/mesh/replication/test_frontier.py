@@ -282,3 +282,18 @@ def test_change_of_one_log_leaves_the_digests_of_other_buckets():
         index for index, (one, two) in enumerate(zip(before, frontier.bucket_digests(), strict=True)) if one != two
     ]
     assert differing == [MAIN.log_id[0] % 64]
+
+
+def test_cached_count_and_digest_follow_every_change():
+    frontier, log, branch = frontier_up_to(3)
+    for change in (
+        lambda: frontier.extend(branch, part(MAIN, 4, 6)),
+        lambda: frontier.add_branch(part(MAIN, 9, 11), None, attached=False),
+        lambda: frontier.quarantine(MAIN.log_id),
+        lambda: frontier.quarantine(bytes(16)),
+        lambda: frontier.extend(branch, part(MAIN, 7, 8)),
+        lambda: frontier.join_detached(MAIN.log_id),
+    ):
+        change()
+        assert (frontier.count_entries(), frontier.digest()) == (entry_count([log]), specified(frontier))
+    assert frontier.count_entries() == 12
