@@ -14,6 +14,7 @@ from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
+from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
@@ -75,11 +76,11 @@ def run(
     needs the wristband that paid. With no order open, a tap shows the wristband's balance, number and last five
     transactions.
     """
-    # Imported late to keep --help fast.
-    from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
-    from reader.program.app import ScreenOptions  # noqa: PLC0415
-    from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
-    from reader.program.run import run_reader  # noqa: PLC0415
+    with importing_without_collection():  # Imported late to keep --help fast.
+        from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
+        from reader.program.app import ScreenOptions  # noqa: PLC0415
+        from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
+        from reader.program.run import run_reader  # noqa: PLC0415
 
     if tablets is not None and screen_port is None:
         raise click.UsageError("--tablets needs --screen: tablets are paired on the bar's own screen")

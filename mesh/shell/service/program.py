@@ -273,6 +273,7 @@ async def _run(
     warning = clock_warning(time.time())
     if warning is not None:
         output.emit("note", warning, text=warning)
+    freeze_loaded_objects()  # Otherwise loading would scan every module several times.
     async with open_device(options.directory, zone=options.zone or "", progress=LoadProgress(output)) as device:
         freeze_loaded_objects()
         if role is not None and role not in device.certificate.roles:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import suppress
+from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -45,6 +46,8 @@ CREATE TABLE block (
 _SELECT_BLOCK: Final = "SELECT number, name, directory, records FROM block"
 _CHANGES_PER_STEP: Final = 128
 """Encoding this many takes under a millisecond."""
+_CACHED_BLOCKS: Final = 64
+"""Enough for the tables with a value for each log, which a start reads whole and live traffic reads after each save."""
 _OTHER_FORMAT: Final = "another version wrote it in a different format"
 
 
@@ -74,6 +77,7 @@ class CheckpointFile:
         self._writer: StoreFile | None = None
         self._reader: StoreFile | None = None
         self._reading = threading.Lock()
+        self._cached_records = lru_cache(_CACHED_BLOCKS)(self._read_records)
         self._index = BlockIndex()
         self._appended: list[BlockHeader] = []
         self._deleted: list[int] = []
@@ -139,12 +143,17 @@ class CheckpointFile:
     def read(self, table: str, key: bytes) -> bytes:
         """Return a saved value. If it cannot be read, delete the file and raise :class:`CheckpointUnusable`."""
         number, offset, size = unpack_location(self._index.values[table][key])
-        sql = "SELECT substr(records, ?, ?) FROM block WHERE number = ?"
         with self._reading, suppress(StorageError):
-            for (record,) in list(self._open_reader().read(sql, (offset + 1, size, number))):
-                if isinstance(record, bytes) and (value := decode_record(key, record)):
-                    return value
+            if value := decode_record(key, self._cached_records(number)[offset : offset + size]):
+                return value
         raise self._unreadable()
+
+    def _read_records(self, number: int) -> bytes:
+        match list(self._open_reader().read("SELECT records FROM block WHERE number = ?", (number,))):
+            case [(bytes(records),)]:
+                return records
+            case _:
+                raise StorageError(f"block {number} is missing")
 
     def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
         """Yield a table's keys and values, or fail like :meth:`read`. Not thread-safe."""
@@ -253,6 +262,7 @@ class CheckpointFile:
                 writer.close()
 
     def close(self) -> None:
+        self._cached_records.cache_clear()
         reader, self._reader = self._reader, None
         if reader is not None:
             with suppress(StorageError):
