@@ -1,7 +1,7 @@
 """``settlement-views.db``: a checkpoint of the night report's views, so that a query folds only the newest entries.
 
 It is a cache, and can always be deleted. A running service refreshes it in a child process, which reads a snapshot of
-the ledger and so delays no upload. A query refreshes it if it is far behind, as after an upgrade.
+the ledger and so delays no upload. A query refreshes it if it is far behind, as after a change of format.
 """
 
 from __future__ import annotations
