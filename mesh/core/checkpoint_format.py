@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "1-ec20e4a69c59"
+CHECKPOINT_FORMAT: Final = "2-aaf01c7dbabb"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""

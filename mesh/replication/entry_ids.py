@@ -13,7 +13,7 @@ from mesh.core.entry import Position
 from mesh.core.tables import Table, Tables
 
 ID_PREFIX_BYTES: Final = 16
-_PAGE_BYTES: Final = 128 * ID_PREFIX_BYTES
+_PAGE_BYTES: Final = 32 * ID_PREFIX_BYTES
 """A page is closed at this size. Each checkpoint rewrites the open page of every log that grew."""
 
 
