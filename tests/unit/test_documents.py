@@ -65,3 +65,13 @@ def test_every_public_module_exists():
     assert [
         module for module in modules if not any((TREE / f"{module}{end}").exists() for end in (".py", "/__init__.py"))
     ] == []
+
+
+@pytest.mark.parametrize(
+    ("folder", "pattern"), [("docs/spec", "*.md"), ("docs/adr", "*.md"), ("experiments", "*/README.md")]
+)
+def test_index_lists_every_page_once(folder, pattern):
+    index = TREE / folder / "README.md"
+    pages = [page.relative_to(index.parent).parts[0] for page in index.parent.glob(pattern) if page != index]
+    listed = re.findall(r"^[-|] \[[^]]+\]\((\w[\w.-]*)", index.read_text("utf-8"), re.MULTILINE)
+    assert sorted(listed) == sorted(pages)
