@@ -14,7 +14,7 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
-from mesh.node.directories import mark_directory, require_marker
+from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
 from mesh.node.feed import trusted_head
 from mesh.node.index import APPLICATION_LANE
@@ -39,8 +39,7 @@ class Authority:
     """
 
     def __init__(self, directory: str | PathLike[str], *, moved: bool = False) -> None:
-        require_marker(Path(directory), "authority")
-        self._registry = open_authority(Path(directory))
+        self._registry = open_authority(require_directory(directory, "authority"))
         if moved:
             record_location(self._registry.directory / ROOT_KEY_FILE)
 
@@ -97,7 +96,8 @@ class Authority:
     async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
         """Revoke a member for good. Each node that learns of it disconnects the member, and reports a `Revocation`.
 
-        Revoking a member again replaces the entries that are kept.
+        The member itself is not told: it only logs that its peers refuse it. Revoking it again replaces the
+        entries that are kept.
 
         Args:
             name: The member to revoke.
@@ -106,6 +106,7 @@ class Authority:
                 authors are ignored. The default is whatever `node` trusts now, so call `Node.wait_synced` first.
 
         Raises:
+            TypeError: `keep` has something other than entries.
             LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.
         """
         registry, host = self._registry, host_of(node)
@@ -122,13 +123,25 @@ class Authority:
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
             cutoff = {log_id: head for log_id in log_ids if (head := await trusted_head(host, host.index, log_id))}
         else:
-            kept = sorted((entry for entry in keep if entry.author == member.name), key=lambda entry: entry.seq)
-            cutoff = {entry.log_id: Position(entry.seq, entry.id) for entry in kept}
+            cutoff = _last_positions(keep, member.name)
         numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
-        number = max([host.node.revocations.number(member.serial), *numbers]) + 1
+        # The highest number wins. Taking it from the clock outranks statements that a restored registry has forgotten.
+        now_s = host.surroundings.unix_ms() // 1000
+        number = max([host.node.revocations.number(member.serial), now_s, *numbers]) + 1
         body = sign_revocation(registry.key.sign, serial=member.serial, number=number, cut=cutoff)
         registry.store_revocation(parse_revocation(body, registry.root))
         await host.append(Lane.CONTROL, Kind.REVOCATION, body)
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)
+
+
+def _last_positions(entries: Iterable[object], author: str) -> dict[bytes, Position]:
+    last: dict[bytes, Position] = {}
+    for entry in entries:
+        if not isinstance(entry, Entry):
+            raise TypeError(f"keep must contain only Entry objects, not {type(entry).__name__}")
+        if entry.author == author:
+            position = Position(entry.seq, entry.id)
+            last[entry.log_id] = max(position, last.get(entry.log_id, position))
+    return last

@@ -2,21 +2,30 @@
 
 ::
 
-    cursor = [1, {log id: [seq, entry id]}, {log id: seq of a fork}, {serial: revocation number}] || CRC-32
+    cursor = [1, mesh id, {log id: [seq, entry id, author's serial, author's name]}, {log id: seq of a fork},
+              {serial: revocation number}] || CRC-32
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 from zlib import crc32
 
 import cbor2
 
-from mesh.core.entry import Position
 from mesh.errors import LocalError
 
 _VERSION: Final = 1
 _CHECKSUM_BYTES: Final = 4
+
+
+class Bookmark(NamedTuple):
+    """The last entry that was read from a log. It names the author, because a node may not have that log."""
+
+    seq: int
+    id: bytes
+    serial: int
+    author: str
 
 
 class Cursor:
@@ -24,7 +33,7 @@ class Cursor:
 
     Save ``bytes(cursor)`` atomically with the state that those events produced, and each event takes effect exactly
     once. A cursor names entries by their hashes, so it is valid on every node of the mesh, also after a restore. It
-    takes about 60 bytes per log, and serves one iteration at a time. Its attributes are private.
+    takes about 100 bytes per log. Iterators that share it divide the events. Its attributes are private.
 
     Args:
         saved: An earlier ``bytes(cursor)``. The default starts at the beginning.
@@ -34,15 +43,16 @@ class Cursor:
     """
 
     def __init__(self, saved: bytes = b"") -> None:
-        self.positions: dict[bytes, Position] = {}
+        self.mesh_id = b""
+        self.bookmarks: dict[bytes, Bookmark] = {}
         self.forks: dict[bytes, int] = {}
         self.revocations: dict[int, int] = {}
         if saved == b"":
             return
         match _decode(saved):
-            case [int(version), dict(positions), dict(forks), dict(revocations)] if version == _VERSION:
-                self.positions = {log_id: Position(*pair) for log_id, pair in positions.items()}
-                self.forks, self.revocations = forks, revocations
+            case [int(version), bytes(mesh), dict(logs), dict(forks), dict(revocations)] if version == _VERSION:
+                self.bookmarks = {log_id: Bookmark(*fields) for log_id, fields in logs.items()}
+                self.mesh_id, self.forks, self.revocations = mesh, forks, revocations
             case _:
                 raise LocalError(
                     "the saved cursor is damaged, or a newer version wrote it. Discard the state that was saved with "
@@ -50,8 +60,7 @@ class Cursor:
                 )
 
     def __bytes__(self) -> bytes:
-        positions = {log_id: [position.seq, position.id] for log_id, position in self.positions.items()}
-        data = cbor2.dumps([_VERSION, positions, self.forks, self.revocations])
+        data = cbor2.dumps([_VERSION, self.mesh_id, self.bookmarks, self.forks, self.revocations])
         return data + _checksum(data)
 
 
@@ -59,7 +68,10 @@ def _checksum(data: bytes) -> bytes:
     return crc32(data).to_bytes(_CHECKSUM_BYTES, "big")
 
 
-def _decode(saved: bytes) -> object:
+def _decode(saved: object) -> object:
+    if not isinstance(saved, bytes | bytearray | memoryview):
+        raise TypeError(f"a saved cursor is bytes, not {type(saved).__name__}")
+    saved = bytes(saved)
     data = saved[:-_CHECKSUM_BYTES]
     try:
         return cbor2.loads(data) if saved[-_CHECKSUM_BYTES:] == _checksum(data) else None

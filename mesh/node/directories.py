@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from os import PathLike
 from pathlib import Path
 from typing import Final, Literal
 
@@ -16,7 +17,10 @@ def mark_directory(directory: Path, purpose: Literal["authority", "member"]) -> 
     write_new_file(directory / f"library-{purpose}", b"mesh.node created this directory.\n")
 
 
-def require_marker(directory: Path, purpose: Literal["authority", "member"]) -> None:
+def require_directory(name: str | PathLike[str], purpose: Literal["authority", "member"]) -> Path:
+    """Return the absolute path of a marked directory, which stays valid if the program changes its own."""
+    directory = Path(name).absolute()
     if not (directory / f"library-{purpose}").is_file():
         problem = f"is not the directory of a mesh.node {purpose}" if directory.exists() else "does not exist"
         raise LocalError(f"{directory} {problem}; create one with {_CREATORS[purpose]}()")
+    return directory

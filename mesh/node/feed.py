@@ -12,7 +12,8 @@ from typing import Final
 from mesh.core import entry as signed
 from mesh.core.entry import NO_PREV, Position, decode_entry, entry_id
 from mesh.core.kinds import APPLICATION_KINDS
-from mesh.node.cursor import Cursor
+from mesh.errors import LocalError
+from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
 from mesh.node.index import APPLICATION_LANE, LogIndex
 from mesh.replication.frontier import Segment
@@ -38,6 +39,9 @@ class Feed:
     """The events that follow `cursor`. Changes of trust come before further entries."""
 
     def __init__(self, host: Host, index: LogIndex, cursor: Cursor) -> None:
+        if cursor.mesh_id not in (b"", host.root.venue_id):
+            raise LocalError("the cursor belongs to another mesh; read from Cursor() instead")
+        cursor.mesh_id = host.root.venue_id
         self._host, self._index, self._cursor = host, index, cursor
         self._logs, self._trust = host.node.frontier.logs, index.trust
         self._index_version = 0
@@ -49,24 +53,33 @@ class Feed:
 
     async def next_event(self) -> Event | None:
         """Return the next event, or None if the cursor has caught up."""
+        event: Event | None
         while True:
             if self._trust_version != self._trust.version:
                 self._buffer.clear()
                 if event := await self._next_trust_event():
                     return event
             elif self._buffer:
-                entry = self._buffer.pop()
-                if entry.prev != self._position(entry.log_id).id:  # The cursor followed a branch that is unknown here.
-                    self._buffer.clear()
-                    return self._rewind(entry.log_id, _START)
-                self._cursor.positions[entry.log_id] = Position(entry.seq, entry.id)
-                if entry.kind in APPLICATION_KINDS:
-                    return public_entry(self._author(entry.log_id), entry)
+                if event := self._advance(self._buffer.pop()):
+                    return event
             elif not await self._refill():
                 return None
 
+    def _advance(self, entry: signed.Entry) -> Entry | Retraction | None:
+        position = self._position(entry.log_id)
+        if entry.seq != position.seq + 1:  # Another iterator has moved the cursor.
+            self._buffer.clear()
+            return None
+        if entry.prev != position.id:  # The cursor followed a branch that is unknown here.
+            self._buffer.clear()
+            return self._rewind(entry.log_id, _START)
+        author = self._logs[entry.log_id].genesis.certificate
+        self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
+        return public_entry(author.name, entry) if entry.kind in APPLICATION_KINDS else None
+
     def _position(self, log_id: bytes) -> Position:
-        return self._cursor.positions.get(log_id, _START)
+        bookmark = self._cursor.bookmarks.get(log_id)
+        return _START if bookmark is None else Position(bookmark.seq, bookmark.id)
 
     def _author(self, log_id: bytes) -> str:
         return self._logs[log_id].genesis.certificate.name
@@ -92,7 +105,7 @@ class Feed:
         log_id = next(iter(self._unread_logs))
         self._buffer = (await self._read_trusted(log_id, self._position(log_id).seq + 1))[::-1]
         if not self._buffer:
-            del self._unread_logs[log_id]
+            self._unread_logs.pop(log_id, None)
         return True
 
     async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[signed.Entry]:
@@ -124,9 +137,13 @@ class Feed:
             if seq is not None and seq < cursor.forks.get(log_id, math.inf):
                 cursor.forks[log_id] = seq
                 return Fork(self._author(log_id), log_id, seq)
-        for log_id, position in cursor.positions.items():
-            if log_id in self._index.log_ids and not self._is_trusted(log_id, position.seq, position.id):
-                return self._rewind(log_id, await self._find_trusted_ancestor(log_id, position))
+        for log_id, bookmark in cursor.bookmarks.items():
+            if log_id not in self._index.log_ids:
+                if bookmark.serial in trust.revocations:
+                    return self._rewind(log_id, _START)
+            elif not self._is_trusted(log_id, bookmark.seq, bookmark.id):
+                ancestor = await self._find_trusted_ancestor(log_id, self._position(log_id))
+                return self._rewind(log_id, ancestor) if cursor.bookmarks.get(log_id) is bookmark else None
         self._trust_version = trust.version
         return None
 
@@ -143,9 +160,9 @@ class Feed:
                 return _START
 
     def _rewind(self, log_id: bytes, position: Position) -> Retraction:
-        if position is _START:
-            del self._cursor.positions[log_id]
-        else:
-            self._cursor.positions[log_id] = position
-        self._unread_logs[log_id] = None
-        return Retraction(self._author(log_id), log_id, max(1, position.seq + 1))
+        bookmark = self._cursor.bookmarks.pop(log_id)
+        if position is not _START:
+            self._cursor.bookmarks[log_id] = bookmark._replace(seq=position.seq, id=position.id)
+        if log_id in self._index.log_ids:
+            self._unread_logs[log_id] = None
+        return Retraction(bookmark.author, log_id, max(1, position.seq + 1))

@@ -14,7 +14,7 @@ from mesh.core.tables import Tables
 from mesh.replication.trust import TrustView
 
 CHECKPOINT_FORMAT: Final = "mesh.node 1"
-"""Raise the number whenever the tables of `TrustView` or `Coverage` change."""
+"""Raise the number if the index gets tables of its own. `mesh.core.checkpoint_format` covers the shared ones."""
 APPLICATION_LANE: Final = Lane.MONEY
 """The lane of applications' entries. Revocations and fork proofs overtake it."""
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
 from os import PathLike
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -18,7 +17,7 @@ from mesh.core.tables import Tables
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.node.cursor import Cursor
-from mesh.node.directories import require_marker
+from mesh.node.directories import require_directory
 from mesh.node.events import Entry, Event
 from mesh.node.feed import Feed, public_entry
 from mesh.node.index import APPLICATION_LANE, CHECKPOINT_FORMAT, LogIndex
@@ -61,7 +60,8 @@ class IndexHost(Host):
 
     @property
     def is_synced(self) -> bool:
-        return bool(self._synced_links) and not self.node.pending_logs
+        links = self.node.links.keys()
+        return bool(links) and links <= self._synced_links and not self.node.pending_logs
 
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         self._synced_links.discard(link)
@@ -96,6 +96,7 @@ class Node:
     def __init__(self, host: IndexHost, port: int) -> None:
         self._host, self._port = host, port
         self._is_closed = False
+        self._appending = trio.Lock()
         self._waiting = trio.lowlevel.ParkingLot()
         host.index.on_change = self._wake_followers
 
@@ -129,11 +130,23 @@ class Node:
         Raises:
             TypeError: `kind` is not an int, or `body` is not bytes.
             ValueError: `kind` is out of range, or `body` is too long.
-            LocalError: The member is known to be revoked, or has used up its quota. Nothing was written.
+            LocalError: The member has used up its quota, or has stored its own revocation. Nothing was written.
             StorageError: The disk failed. Close the node; reading after a restart shows whether the entry was stored.
         """
-        host = self._open_host()
         _check_entry(kind, body)
+
+        def write(writer: LogWriter) -> AppendResult:
+            if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in self._host.node.untrusted_from:
+                writer.finish(APPLICATION_LANE)
+            return writer.append(APPLICATION_LANE, int(kind), body)
+
+        async with self._appending:  # The quota check must see every earlier append.
+            self._require_permission()
+            appended = await self._host.with_pen(write)
+        return public_entry(self.name, decode_entry(appended.run.entries[-1]))
+
+    def _require_permission(self) -> None:
+        host = self._open_host()
         if host.certificate.serial in host.node.revocations:
             raise LocalError(f"{self.name} was revoked, so no peer would trust the entry; enrol a new member")
         if (usage := host.usage(APPLICATION_LANE)).share >= _QUOTA_SHARE_MAX:
@@ -141,13 +154,6 @@ class Node:
                 f"{self.name} has used up its quota, with {usage.size_bytes:,} bytes in {len(usage.used_logs)} logs; "
                 "enrol a new member"
             )
-
-        def write(writer: LogWriter) -> AppendResult:
-            if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in host.node.untrusted_from:
-                writer.finish(APPLICATION_LANE)
-            return writer.append(APPLICATION_LANE, int(kind), body)
-
-        return public_entry(self.name, decode_entry((await host.with_pen(write)).run.entries[-1]))
 
     def read(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
@@ -161,33 +167,47 @@ class Node:
             An asynchronous iterator. It needs no closing, and a cancelled step loses no event.
 
         Raises:
+            LocalError: The cursor was used in another mesh.
             StorageError: While iterating, if a store cannot be read.
         """
-        return _Events(self, cursor or Cursor(), waits=False)
+        return _Events(self, cursor, waits=False)
 
     def follow(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Like :meth:`read`, but wait for further events instead of stopping."""
-        return _Events(self, cursor or Cursor(), waits=True)
+        return _Events(self, cursor, waits=True)
 
     async def wait_replicated(self) -> None:
-        """Wait until a directly connected peer has confirmed that all of this member's entries are on its disk.
+        """Wait until connected peers have confirmed that this member's entries so far are on their disks.
 
-        Without a peer this waits forever, so set a timeout. Forked logs are not awaited.
+        One peer is enough. It confirms about every two seconds. Without a peer this waits forever, so set a timeout.
+        Forked logs are not awaited.
         """
-        await trio.lowlevel.checkpoint()
-        while any(  # noqa: ASYNC110 - the state machine has no effect for an acknowledgement
-            log.kept_by_one < log.head_seq and log.log_id not in self._host.node.untrusted_from
-            for log in self._open_host().node.own_replicas()
-        ):
-            await trio.sleep(_POLL_S)
+        node = self._open_host().node
+        heads = {log.log_id: log.head_seq for log in node.own_replicas()}
+        await self._wait_until(
+            lambda: all(
+                log.kept_by_one >= heads.get(log.log_id, -1) or log.log_id in node.untrusted_from
+                for log in node.own_replicas()
+            )
+        )
 
-    async def wait_synced(self) -> None:
-        """Wait until this node has had the same entries as a peer that is still connected, and no download is pending.
+    async def wait_synced(self, *names: str) -> None:
+        """Wait until this node has caught up with every connected peer, and no download is pending.
 
-        Without a peer this waits forever, so set a timeout.
+        A peer is caught up with once both have had the same entries since they connected. Its later entries arrive
+        live. Without a peer this waits forever, so set a timeout.
+
+        Args:
+            names: Members that must be among the connected peers. Otherwise, the first peer that connects may be all.
         """
+        host = self._open_host()
+        await self._wait_until(lambda: host.is_synced and set(names) <= set(self.peers))
+
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        """Poll, because the state machine has no effect for a confirmation or a finished download."""
         await trio.lowlevel.checkpoint()
-        while not self._open_host().is_synced:  # noqa: ASYNC110 - the state machine has no effect for a finished download
+        while not condition():
+            self._open_host()
             await trio.sleep(_POLL_S)
 
     def _open_host(self) -> IndexHost:
@@ -211,8 +231,10 @@ def host_of(node: Node) -> IndexHost:
 class _Events(AsyncIterator[Event]):
     """A class rather than a generator, which would have to be closed and would end at the first cancellation."""
 
-    def __init__(self, node: Node, cursor: Cursor, *, waits: bool) -> None:
-        host = host_of(node)
+    def __init__(self, node: Node, cursor: object, *, waits: bool) -> None:
+        host, cursor = host_of(node), Cursor() if cursor is None else cursor
+        if not isinstance(cursor, Cursor):
+            raise TypeError(f"expected a Cursor, not {type(cursor).__name__}; Cursor(saved) restores a saved one")
         self._node, self._feed, self._waits = node, Feed(host, host.index, cursor), waits
 
     async def __anext__(self) -> Event:
@@ -276,10 +298,9 @@ async def open_node(
         mdns=discover,
         interfaces=None if host == _ALL_INTERFACES or not discover else (host,),
     )
-    path = Path(directory)
-    require_marker(path, "member")
+    path = require_directory(directory, "member")
     identity = load_identity(path)
-    failure: Exception | None = None
+    failure: BaseException | None = None
     with lock_directory(path):
         opened = open_host(
             identity, partial(IndexHost, identity), program=CHECKPOINT_FORMAT, runtime=SYSTEM_RUNTIME, progress=None
@@ -290,8 +311,8 @@ async def open_node(
                 network = Network(running, settings, partial(_LOGGER.warning, "%s"))
                 node = Node(running, await nursery.start(network.run))
                 yield node
-            except Exception as error:  # noqa: BLE001 - raised below, where no nursery wraps it in a group
-                failure = error
+            except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
+                failure = error  # Raised below, where no nursery wraps it in a group.
             finally:
                 if node is not None:
                     node._close()  # noqa: SLF001

@@ -1,6 +1,7 @@
 """The library's promises, with real stores and TLS on loopback."""
 
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -8,7 +9,6 @@ import trio
 
 import mesh.node
 from mesh import limits
-from mesh.core.entry import Position
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Fork, Retraction, Revocation, member, open_node
@@ -180,7 +180,7 @@ async def test_cursor_from_a_branch_that_the_node_does_not_have_is_rewound(start
     async with start("a") as a:
         entries = await write(a, 3)
         await read(a, cursor)
-        cursor.positions[entries[0].log_id] = Position(2, bytes(range(32)))
+        cursor.bookmarks = {log_id: mark._replace(seq=2) for log_id, mark in cursor.bookmarks.items()}
         assert await read(a, cursor) == [Retraction("a", entries[0].log_id, 1), *entries]
 
 
@@ -197,6 +197,82 @@ async def test_replicated_entries_return_to_a_member_that_was_restored(start, tm
                 assert await read(a) == entries
                 later = await write(a, 1)
                 assert await take(b.follow(), 3) == entries + later
+
+
+async def test_revocation_retracts_entries_of_a_log_that_the_node_does_not_have(start, authority, tmp_path):
+    cursor = Cursor()
+    async with start("a") as a, start("b") as b:
+        (entry,) = await write(a, 1)
+        await read(a, cursor)
+        await authority.revoke("a", b, keep=[])
+        expected = [Revocation(serial(tmp_path, "a"), None), Retraction("a", entry.log_id, 1)]
+        assert await read(b, Cursor(bytes(cursor))) == expected
+
+
+async def test_revocation_by_a_restored_authority_outranks_those_that_it_has_forgotten(
+    start, authority, tmp_path, monkeypatch
+):
+    shutil.copytree(tmp_path / "authority", tmp_path / "backup")
+    async with start("b") as b:
+        async with start("a", b) as a:
+            entries = await write(a, 1)
+            await take(b.follow(), 1)
+        for _ in range(2):
+            await authority.revoke("a", b)
+        later_ms = SYSTEM_RUNTIME.unix_ms() + 60_000
+        monkeypatch.setattr(member, "SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, unix_ms=lambda: later_ms))
+        async with start("c") as c:
+            await Authority(tmp_path / "backup").revoke("a", c, keep=[])
+        events = b.follow()
+        assert (await take(events, 2))[1:] == entries
+        async with start("c", b):
+            assert (await take(events, 2))[1] == Retraction("a", entries[0].log_id, 1)
+
+
+async def test_wait_synced_awaits_every_named_peer(start):
+    async with start("a") as a, start("b") as b:
+        entries = await write(a, 20)
+        async with start("c", b, a) as c:
+            with trio.fail_after(PATIENCE_S):
+                await c.wait_synced("a", "b")
+            assert await read(c) == entries
+
+
+@pytest.mark.full
+async def test_wait_replicated_returns_while_appends_continue(start):
+    async with start("b") as b, start("a", b) as a, trio.open_nursery() as writers:
+        await write(a, 1)
+        writers.start_soon(write, a, 10**9)
+        with trio.fail_after(PATIENCE_S):
+            await a.wait_replicated()
+        writers.cancel_scope.cancel()
+
+
+async def test_concurrent_appends_stay_within_the_quota(start, monkeypatch):
+    monkeypatch.setattr(limits, "QUOTA_MONEY_BYTES_MAX", 2000)
+
+    async def append(node):
+        with suppress(LocalError):
+            await node.append(KIND, bytes(1000))
+
+    async with start("a") as a:
+        async with trio.open_nursery() as nursery:
+            for _ in range(10):
+                nursery.start_soon(append, a)
+        assert len(await read(a)) == 2
+
+
+async def test_iterators_that_share_a_cursor_divide_the_events(start):
+    async with start("a") as a:
+        entries, cursor = await write(a, 4), Cursor()
+        assert [await anext(events) for events in (a.read(cursor), a.read(cursor)) * 2] == entries
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
+async def test_exit_from_the_block_is_not_wrapped_in_a_group(start, error):
+    with pytest.raises(error):
+        async with start("a"):
+            raise error
 
 
 @pytest.mark.parametrize(
@@ -224,7 +300,7 @@ async def test_append_stops_at_the_size_limit_the_quota_and_the_end_of_the_block
             await call()
 
 
-@pytest.mark.parametrize("damage", [lambda saved: saved[:-1], lambda saved: b"\x85" + saved[1:], lambda _: bytes(4)])
+@pytest.mark.parametrize("damage", [lambda saved: saved[:-1], lambda saved: b"\x84" + saved[1:], lambda _: bytes(4)])
 def test_damaged_cursor_is_refused(damage):
     with pytest.raises(LocalError, match="cursor is damaged"):
         Cursor(damage(bytes(Cursor())))
@@ -241,6 +317,16 @@ async def test_mistakes_in_set_up_name_their_cause(start, authority, tmp_path):
         for revoker, name, cause in (other, "b", "another mesh"), (authority, "d", "no member"), (authority, "a", "a;"):
             with pytest.raises(LocalError, match=cause):
                 await revoker.revoke(name, a)
+        cursor = Cursor()
+        await read(a, cursor)
+        other.enrol(tmp_path / "stranger", "stranger")
+        async with start("stranger") as stranger:
+            with pytest.raises(LocalError, match="another mesh"):
+                stranger.read(Cursor(bytes(cursor)))
+        with pytest.raises(TypeError, match="expected a Cursor"):
+            a.read(bytes(cursor))
+        with pytest.raises(TypeError, match="only Entry objects"):
+            await authority.revoke("b", a, keep=[b"an id"])
         for name, port, cause in ("a", 0, "in use by process"), ("b", a.port, "in use"), ("d", 0, "does not exist"):
             with pytest.raises(LocalError, match=cause):
                 async with open_node(tmp_path / name, host=HOST, port=port):
