@@ -206,7 +206,7 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
             },
             "pairs": pairs,
             "pairs_never": pairs - len(propagation.delays),
-            "pairs_within_500_ms": round(sum(delay <= 0.5 for delay in propagation.delays) / max(1, pairs), 5),
+            "pairs_within_1_s": round(sum(delay <= 1.0 for delay in propagation.delays) / max(1, pairs), 5),
             "copies": round(traffic.entries / max(1, accepted), 4),
             "session_bytes_per_entry_byte": round(network_bytes / max(1, entry_bytes), 3),
             "mean_entry_bytes": round(entry_bytes / max(1, accepted), 1),
