@@ -16,7 +16,7 @@ from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text, prompts
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import OPERATIONS, Handover, operation_info
+from reader.orders.operations import OPERATIONS, SHOWS_NUMBER, Handover, operation_info
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
@@ -37,10 +37,10 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
     match screen:
         case Green(intent=intent, balance_minor=balance, already_paid=True):
             before = "PAID before, serve" if is_served(intent) else "DONE before"
-            return f"GREEN  {before}: {_tap_result(intent, currency)}; balance {currency.format(balance)}"
+            return f"GREEN  {before}: {_tap_result(intent, currency)}; {_balance_text(intent, balance, currency)}"
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
             done = _tap_result(intent, currency, _GREEN_INSTRUCTIONS.get(intent.operation, ""))
-            return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
+            return f"GREEN  {done}; {_balance_text(intent, balance, currency)}  [{milliseconds:.0f} ms]"
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, account=account):
@@ -50,6 +50,11 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
         case Balance(card=card, balance_minor=balance, account=account):
             statement = balance_text.text(card, account, currency)
             return f"       balance {currency.format(balance)}{statement}"
+
+
+def _balance_text(intent: Intent, balance_minor: int, currency: Currency) -> str:
+    number = f"  (wristband {wristband_number(intent.card)})" if intent.operation in SHOWS_NUMBER else ""
+    return f"balance {currency.format(balance_minor)}{number}"
 
 
 def is_served(intent: Intent) -> bool:
@@ -72,6 +77,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
             return "green", {
                 **order_fields(intent),
                 "card": intent.card.hex(),
+                **({"wristband": wristband_number(intent.card)} if intent.operation in SHOWS_NUMBER else {}),
                 "balance_minor": balance,
                 "ms": round(milliseconds, 3),
                 "already": already,

@@ -16,12 +16,13 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, sentences
 from mesh.replication.backlog import Backlog
+from mesh.views.wristbands.number import wristband_number
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.orders.operations import PAYS_GUEST, operation_info
+from reader.orders.operations import PAYS_GUEST, SHOWS_NUMBER, operation_info
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
@@ -232,6 +233,8 @@ def _green(screen: Green, currency: Currency) -> Panel:
         amount = intent.cash_minor
     else:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
+    if intent.operation in SHOWS_NUMBER:
+        staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))
     attendee = _("{amount} on your wristband.").format(amount=currency.format(screen.balance_minor))
     return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)
 

@@ -18,6 +18,8 @@ class Handover(Enum):
 
 
 TOP_UPS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
+SHOWS_NUMBER: Final = frozenset({*TOP_UPS, Operation.REISSUE})
+"""The operations whose result shows the wristband's number, which the guest needs after a loss."""
 PAYS_GUEST: Final = frozenset({Operation.VOID, Operation.REFUND})
 """The operations of an order whose money goes to the guest, whichever method moves it."""
 CASH_DIRECTIONS: Final = {**dict.fromkeys(TOP_UPS, 1), Operation.PAYOUT: -1}

@@ -5,6 +5,7 @@
     sign in 4711      sign out
     float 100         put in 20      take out 50 ice      report      count 82.50
     receipt           receipt 412    print                print 412
+    receipt topup     print topup
     print report      print z        print z 3
     back 412          back 412 fries, 2 beer
 
@@ -46,6 +47,7 @@ from reader.register.reply import SHEET_S, RegisterReply, notice_reply
 from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
 from reader.register.state import CONSOLE
+from reader.register.top_up_receipt import TopUpReceipts
 from reader.tap.commands import RefundOrder
 
 _REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
@@ -64,6 +66,7 @@ class Register:
         self._device, self.drawer, self.currency, self._print_queue = device, drawer, currency, print_queue
         self._issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
+        self._top_ups = TopUpReceipts(device, currency, print_queue)
         self.sightings, self.clock = Sightings(device), RegisterClock(device)
         self.cashiers = Cashiers(device, drawer)
         self.before_float: Callable[[], Awaitable[object]] | None = None
@@ -124,6 +127,10 @@ class Register:
                 return await self._reports.show_open_day()
             case ["print", *_words] if report := _PRINT_REPORT.fullmatch(line):
                 return await self._print_report(report, screen)
+            case ["receipt" | "print" as verb, *typed] if "".join(typed) in {"topup", "top-up"} or (
+                not typed and await self._top_ups.has_only_top_ups()
+            ):
+                return await self._top_ups.issue(screen, self.translate, prints=verb == "print")
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
                 return await self._receipt(number, screen, prints=verb == "print")

@@ -31,7 +31,7 @@ class ReceiptJob:
 
 @dataclass(frozen=True, slots=True)
 class ReportJob:
-    """An X or Z report. Unlike a receipt's, its prints are neither recorded nor numbered."""
+    """An X or Z report, or a top-up receipt. Unlike a sale's, its prints are neither recorded nor numbered."""
 
     data: bytes
     screen: str

@@ -16,10 +16,11 @@ export function cardActions(app) {
   if (can("not-served")) return { buttons: [command(TEXTS.yes, "served", true), command(TEXTS.no, "not-served")] };
   if (can("not-charged")) return { buttons: [command(TEXTS.yes, "charged", true), command(TEXTS.no, "not-charged")] };
   if (can("served")) return { buttons: [command(TEXTS.done, "served", true)] };
-  if (state.qr && !app.isDismissed) return { buttons: [button(TEXTS.done, () => app.dismiss())] };
+  if (state.qr && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), button(TEXTS.done, () => app.dismiss())] };
   if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
   if (state.light === "amber" && state.offers.length === 1) return { buttons: [command(...state.offers[0], true)] };
-  const receipt = can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
+  const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms) ? [command(TEXTS.receipt, "receipt topup")]
+    : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
   const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, true)] : [];
   if (!unpaid || !app.sells || state.light === "green" || state.table.length) return { buttons: [...night, ...receipt] };

@@ -29,6 +29,13 @@ const keepTogether = (text) => text
   .replace(/(^| )(\d+) (?=\p{L})/gu, "$1$2\u00a0")
   .replace(/(\p{L}) (?=\d+[.,]\d+\b)/gu, "$1\u00a0");
 
+// Set a text in which a wristband's number does not break at its hyphen.
+function setSentence(element, text) {
+  if (element.textContent === text) return;
+  const parts = text.split(/\b([0-9a-f]{4}-[0-9a-f]{4})\b/);
+  element.replaceChildren(...parts.map((part, index) => (index % 2 ? createElement("span", { className: "number", textContent: part }) : part)));
+}
+
 // Draw the card. `lines` is the order being entered, `table` a mini statement, `part` the [paid, total] of a split
 // payment, `notes` are reminders for staff, and `actions` is from actions.js.
 export function showCard(face) {
@@ -54,7 +61,7 @@ export function showCard(face) {
   for (const element of queryAll(".word small")) element.hidden = !sum;
   for (const [who, content] of [["guest", guest], ["staff", staff]]) {
     const paragraph = query(`.${who} .say`);
-    setText(paragraph, keepTogether(content));
+    setSentence(paragraph, keepTogether(content));
     paragraph.style.setProperty("--fit", 1 / Math.sqrt(content.length + 1));
   }
   query(".staff .say").classList.toggle("do", light !== "plain" && (light === "green" || staff.length < SHORT));

@@ -26,11 +26,12 @@ def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, ha
         for handler in HANDLERS_BY_COMMAND.values()
         if handler.opens_drawer or handler.can_settle(Operation.SALE, abilities)
     ]
+    receipts = ["receipt", "receipt topup"] if abilities.can_tap(Operation.TOP_UP) else ["receipt"]
     drawer = ["float 100.00", "put in 20", "take out 50 safe", "report", "count 82.50"]
     return _rows(
         [*orders, *payments],
         ["sign in 4711", "sign out", *drawer] if has_staff else drawer,
-        ["receipt", "back 412 fries", *(["print 412", "print report", "print z", "print z 3"] if has_printer else [])],
+        [*receipts, "back 412 fries", *(["print 412", "print report", "print z", "print z 3"] if has_printer else [])],
     )
 
 

@@ -176,7 +176,8 @@ class LiveScreen:
         shows_result = shows_transient and self._is_about_order and screen not in self._replies
         is_own = self.payments.operates(screen) or not (open_order or shows_result)
         change_minor = self.payments.change_minor(screen)
-        return CheckoutStatus(is_own, open_order, self._paid_order, cash_due_minor(machine), change_minor)
+        due_minor, is_top_up = cash_due_minor(machine), self.payments.has_just_topped_up(screen)
+        return CheckoutStatus(is_own, open_order, self._paid_order, due_minor, change_minor, is_top_up)
 
     async def follow(
         self, screen: str = CONSOLE, *, reports_paint: bool = False, shows_progress: bool = False

@@ -73,6 +73,7 @@ export function more(app) {
     entry(TEXTS.wristbands.issue, () => desk.ask(TEXTS.ask.issue, "amount", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.issue} ${value}`, `issue ${value}`.trim()), { optional: true })),
     entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
+    entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
   ];
 
   const screen = () => [

@@ -9,6 +9,7 @@ from typing import Final, assert_never
 
 from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from reader.orders.intent import Basket
+from reader.orders.operations import TOP_UPS
 from reader.orders.order_id import id_in_nonce, order_id_of
 from reader.screen.origin import CONSOLE
 from reader.tap import phases
@@ -58,6 +59,8 @@ class PaymentTracker:
         self._paid_ids = deque[bytes](maxlen=PAID_ORDERS_MAX)
         self._change_minor: dict[str, int] = {}
         self._last_seller = CONSOLE
+        self._top_up_screen: str | None = None
+        """The screen that took the latest payment, if that was a top-up."""
         self._armed: Basket | None = None
 
     def restore(self, paid_ids: Iterable[bytes]) -> None:
@@ -86,6 +89,8 @@ class PaymentTracker:
         else:
             order_id, is_sale = id_in_nonce(result.order.nonce), True
             change_minor = result.change_minor if result.order.total_minor > 0 else 0
+        is_top_up = isinstance(result, Green) and result.intent.operation in TOP_UPS and result.intent.amount_minor > 0
+        self._top_up_screen = self.operator if is_top_up else None
         self._paid_ids.append(order_id)
         if self.operator == CONSOLE or len(self._change_minor) > _SCREENS_MAX:
             self._change_minor.clear()
@@ -110,3 +115,6 @@ class PaymentTracker:
 
     def made_last_sale(self, screen: str) -> bool:
         return screen == CONSOLE or self._last_seller in {CONSOLE, screen}
+
+    def has_just_topped_up(self, screen: str) -> bool:
+        return self._top_up_screen in {CONSOLE, screen}

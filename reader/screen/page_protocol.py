@@ -132,6 +132,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "cash": panel.cash_minor,
             "cash_due": checkout.cash_due_minor,
             "change": checkout.change_minor,
+            "has_top_up_receipt": checkout.has_top_up_receipt,
             "is_own": checkout.is_own,
             "open_order": checkout.open_order.hex(),
             "paid_order": checkout.paid_order.hex(),

@@ -119,6 +119,7 @@ export const TEXTS = {
     issue: _("New wristband"),
     reissue: _("Replace a lost one"),
     correct: _("Correct what it shows"),
+    receipt: _("Last top-up receipt"),
   },
   screen: { dark: _("Dark"), light: _("Light"), sun: _("In the sun"), across: _("Guest sits opposite"), beside: _("Guest stands beside") },
   receipts: {

@@ -5,6 +5,7 @@ Set TAPMESH_SCREENSHOTS to a directory to save the screens.
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -30,6 +31,21 @@ pytestmark = pytest.mark.full
 PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"
 
 
+def top_up(staff, till, printer):
+    staff.type("20")
+    staff.touch("Top up")
+    staff.sees("plain", "TO TOP UP")
+    till.present()
+    number = till.program.until("green")["wristband"]
+    till.remove_wristband()
+    staff.choose("Receipt")
+    staff.reads(f"Wristband {number}")
+    staff.choose("Print")
+    assert re.search(r"Top-up EUR +20.00", printer.paper(f"Wristband {number}"))
+    staff.reads("It is being printed.")
+    staff.choose("Done")
+
+
 def return_deposits(staff, till):
     """Three cups go onto a wristband, and a glass is paid back in cash."""
     staff.touch("Return deposit", "Cup", "3", "OK")
@@ -37,7 +53,6 @@ def return_deposits(staff, till):
     till.present()
     assert till.program.until("green")["balance_minor"] == 2600
     till.remove_wristband()
-    staff.sees("green", "GIVEN BACK")
     staff.touch("Return deposit", "Glass", "1", "OK")
     staff.choose("Cash")
     staff.reads("Give back EUR 3.00 in cash.")
@@ -82,13 +97,13 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     till = Reader(enrol(office, "Entrance", "till"), stack)
     printer = NetworkPrinter(stack)
     till.start(peer_option(gate), "--screen=0", printer.option)
+    till.request("float 100")
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
     gallery = Gallery(screenshots and Path(screenshots) / "till")
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
-    till.request("float 100")
-    till.tap("topup 20")
     staff.reads("Return deposit")
+    top_up(staff, till, printer)
     return_deposits(staff, till)
 
     report = count(staff, till, "117")

@@ -12,6 +12,8 @@ from rich.console import Console
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from mesh.replication.backlog import Backlog
+from mesh.views.wristbands.number import wristband_number
+from reader.display.lines import format_line
 from reader.display.notices import notice_style
 from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound, order_choices
 from reader.display.panels import transient_panel
@@ -210,6 +212,20 @@ def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar)
     assert (shown.panel.title, shown.panel.amount) == ("READY TO USE", "")
     bar.later(5)
     assert bar.live.current().last == "READY TO USE"
+
+
+@pytest.mark.parametrize("operation", [Operation.TOP_UP, Operation.ISSUE])
+def test_top_up_shows_the_wristband_number_and_offers_its_screen_a_receipt(world, bar, operation):
+    bar.live.payments.operator = "own"
+    enter_order(bar, 2000, operation)
+    screens = bar.counter.hold(world.chip(500 if operation is Operation.TOP_UP else 0))
+    number = wristband_number(screens[-1].intent.card)
+    assert bar.show(screens).panel.staff == f"Wristband {number}" and number in format_line(screens[-1], EUR)
+    bar.later(60)
+    assert [bar.live.current(screen).checkout.has_top_up_receipt for screen in ("own", "other")] == [True, False]
+    enter_order(bar, 650)
+    assert bar.show(bar.counter.hold(world.chip(2000))).panel.staff == "Serve."
+    assert not bar.live.current("own").checkout.has_top_up_receipt
 
 
 def test_device_without_a_venue_document_says_so_and_offers_no_order(bar):

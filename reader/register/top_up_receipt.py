@@ -1,0 +1,131 @@
+"""The receipt for a register's last top-up, which gives the guest the wristband's number.
+
+A top-up is not a sale: its receipt has no number and no VAT, and printing it records nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.core.entry import Entry
+from mesh.core.kinds import Kind
+from mesh.entries.supplement import Supplement, decode_supplement
+from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.messages import _, sentences
+from mesh.shell.devices.device import Device
+from mesh.shell.system.output import Json
+from mesh.views.register.sales import format_plain_amount
+from mesh.views.wristbands.number import wristband_number
+from mesh.web.qr import qr_svg
+from reader.display.panel_parts import Light, Panel
+from reader.orders.local_time import format_local_time
+from reader.orders.operations import TOP_UPS
+from reader.payments.table import HANDLERS
+from reader.register.drawer import RegisterError
+from reader.register.escpos import PAPER_COLUMNS, encode_report, transliterate
+from reader.register.own_sales import scan_own_entries, take_supplement
+from reader.register.print_queue import PrintQueue, ReportJob
+from reader.register.receipt import ReceiptRow, Translate, wrap_row
+from reader.register.receipt_issuer import letterhead
+from reader.register.reply import SHEET_S, RegisterReply
+
+_PRINT_OFFER: Final = (_("Print"), "print topup")
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedTopUp:
+    wristband: str
+    """The wristband's number."""
+    time_ms: int
+    amount_minor: int
+    balance_minor: int
+    """The balance that it wrote to the wristband."""
+    payment: Supplement
+
+
+def find_last_top_up(entries: Iterator[Entry]) -> RecordedTopUp | None:
+    """Find the latest top-up that was not aborted, in money entries given newest first."""
+    aborted = set[bytes]()
+    for entry in entries:
+        if entry.kind == Kind.ABORT:
+            aborted.add(decode_abort(entry.body).tap_id)
+        elif entry.kind == Kind.TAP:
+            tap = decode_tap(entry.body)
+            if tap.operation in TOP_UPS and tap.amount_minor and tap.tap_id not in aborted:
+                record, supplement = decode_record(tap.written[:RECORD_BYTES]), take_supplement(entry, entries)
+                payment = Supplement(0) if supplement is None else decode_supplement(supplement.body)
+                number = wristband_number(record.card)
+                return RecordedTopUp(number, entry.time_ms, tap.amount_minor, record.balance, payment)
+    return None
+
+
+def receipt_lines(top_up: RecordedTopUp, currency: Currency, translate: Translate) -> list[tuple[str, str]]:
+    """Return the lines below the letterhead, each as a text and an amount, which may be empty."""
+    rounding_minor = top_up.payment.rounding_minor
+    lines = [
+        (_("Top-up receipt"), None),
+        (_("Wristband {number}").format(number=top_up.wristband), None),
+        (_("Top-up {currency}").format(currency=currency.code), top_up.amount_minor),
+        *([(_("Rounding"), rounding_minor)] if rounding_minor else []),
+        (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor),
+        (_("New balance"), top_up.balance_minor),
+        (_("Keep this receipt: you need the number if you lose your wristband."), None),
+        (_("Not a VAT receipt."), None),
+    ]
+    return [(translate(text), "" if minor is None else format_plain_amount(minor, currency)) for text, minor in lines]
+
+
+class TopUpReceipts:
+    def __init__(self, device: Device, currency: Callable[[], Currency], print_queue: PrintQueue | None) -> None:
+        self._device, self._currency, self._print_queue = device, currency, print_queue
+
+    async def has_only_top_ups(self) -> bool:
+        """Return True if this register has made a top-up, but no sale."""
+        has_sold = await scan_own_entries(self._device, lambda entries: any(e.kind == Kind.SALE for e in entries))
+        return not has_sold and await scan_own_entries(self._device, find_last_top_up) is not None
+
+    async def issue(self, screen: str, translate: Translate, *, prints: bool) -> RegisterReply:
+        """Show the receipt as a QR code, and with `prints` queue it for the printer or raise `LocalError`."""
+        if (top_up := await scan_own_entries(self._device, find_last_top_up)) is None:
+            raise RegisterError(_("no top-up has been made at this register yet"))
+        lines = self._lines(top_up, translate)
+        if prints:
+            if self._print_queue is None:
+                raise RegisterError(_("no printer is set up here: the guest can take the receipt from the screen"))
+            paper = encode_report(map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines])))
+            self._print_queue.print(ReportJob(paper, screen, _failure_reply))
+        status = _("It is being printed.") if prints else ""
+        # The QR code leaves out the letterhead, which could make it too dense for a small display.
+        code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(top_up, translate))
+        panel = Panel(
+            Light.PLAIN,
+            _("TOP-UP RECEIPT"),
+            attendee=_("Scan it to take it with you."),
+            staff=status or _("Wristband {number}").format(number=top_up.wristband),
+            offers=() if self._print_queue is None else (_PRINT_OFFER,),
+            qr=qr_svg(code, error="l"),
+        )
+        text = "\n".join(_wrap(self._lines(top_up, str)))
+        fields: dict[str, Json] = {"wristband": top_up.wristband, "amount_minor": top_up.amount_minor, "text": text}
+        return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields)
+
+    def _lines(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
+        return [*((text, "") for text in letterhead(self._device, translate) if text), *self._body(top_up, translate)]
+
+    def _body(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
+        origin = self._device.certificate.name, format_local_time(top_up.time_ms)
+        return [*((text, "") for text in origin), *receipt_lines(top_up, self._currency(), translate)]
+
+
+def _wrap(lines: list[tuple[str, str]]) -> list[str]:
+    return [row for text, amount in lines for row in wrap_row(text, amount, PAPER_COLUMNS)]
+
+
+def _failure_reply(problem: str) -> RegisterReply:
+    text = sentences(problem, _("The top-up receipt did not print."))
+    panel = Panel(Light.AMBER, _("NOT PRINTED"), staff=text, offers=(_PRINT_OFFER,))
+    return RegisterReply("refused", f"AMBER  {text}", panel, SHEET_S, {"reason": text})
