@@ -253,6 +253,12 @@ def starter_command(venue: Path, out: Path) -> None:
 @venue_option
 @click.option("--per-tap-cap", "cap", help="Maximum amount per tap.")
 @click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP}.")
+@click.option(
+    "--confirm-top-up-above",
+    "large_top_up",
+    metavar="AMOUNT",
+    help="Top-ups above this amount need a confirmation on the touch screen [default: twice the per-tap cap].",
+)
 @click.option("--add-zone", "added", multiple=True, help="Add a bar area; repeatable.")
 @click.option("--remove-zone", "removed", multiple=True, help="Remove a bar area; repeatable.")
 @click.option(
@@ -289,6 +295,7 @@ def edit(  # noqa: PLR0913  (one for each option)
     allow_ntag: bool,
     newest_rules: bool,
     courier_zones: tuple[tuple[str, int], ...],
+    large_top_up: str | None,
     **seller: str | None,
 ) -> None:
     """Change the venue configuration.
@@ -301,14 +308,17 @@ def edit(  # noqa: PLR0913  (one for each option)
             trio.run(allow_small_chips, venue)
         if newest_rules:
             trio.run(upgrade_rules, venue)
-        cap_minor = increment = None
+        cap_minor = increment = confirm_minor = None
         # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
-        if cap is not None or rounding is not None or fiscal is not None:
+        if {cap, rounding, fiscal, large_top_up} != {None}:
             config = read_config(venue)
             cap_minor = None if cap is None else _parse_cap(config.currency, cap)
             increment = None if rounding is None else parse_increment(rounding, config.currency)
             if increment == config.cash_rounding_minor:
                 increment = None
+            confirm_minor = None if large_top_up is None else config.currency.parse(large_top_up)
+            if confirm_minor == config.confirm_top_up_minor:
+                confirm_minor = None
             if fiscal == (NO_FISCAL if config.fiscal is None else config.fiscal.value):
                 fiscal = None  # Unchanged. This also avoids adding the field to venues that do not need it.
         change = ConfigEdit(
@@ -318,6 +328,7 @@ def edit(  # noqa: PLR0913  (one for each option)
             courier_zones=tuple((plain_name(zone), minutes) for zone, minutes in courier_zones),
             fiscal=fiscal,
             cash_rounding_minor=increment,
+            confirm_top_up_minor=confirm_minor,
             **details,
         )
         config = trio.run(partial(edit_document, venue, change))
@@ -369,6 +380,8 @@ def _print_configuration(config: VenueConfig) -> None:
     echo(f"Zones: {', '.join(config.zones)}")
     echo_lines(f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
     echo_lines(_rounding_lines(config))
+    if config.confirm_top_up_minor is not None:
+        echo(f"Top-ups above {config.currency.format(config.confirm_top_up_minor)} need a confirmation on the screen")
     if config.fiscal is not None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
     echo_lines(describe_seller(config))

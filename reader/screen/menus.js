@@ -1,7 +1,7 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
 import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
-import { likelyTopUps, money, roundMoney } from "./money.js";
+import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
 import { Order } from "./order.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
@@ -14,8 +14,10 @@ export function more(app) {
   const entry = (name, act, data) => ({ name, act, data });
   const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
   const orderAction = (name, command) => () => submitOrder(app, name, command);
-  const amountOrderAction = (title, name, command, presets = []) => () =>
-    desk.ask(title, "amount", TEXTS.ok, (value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`), { presets });
+  const submitAmount = (name, command, value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`.trim());
+  const askTopUp = (title, name, command, options) => function ask() {
+    desk.ask(title, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => submitAmount(name, command, value), ask), options);
+  };
 
   // While the previous guest pays, this menu is the only view of the order being entered.
   const typed = () => orderLines(app).filter(({ remove }) => remove).map(({ quantity, name, amount: data, remove }) => ({
@@ -27,7 +29,7 @@ export function more(app) {
 
   // Conditional entries come last, so that the others keep their positions.
   const items = () => [
-    ...(can("topup") ? [entry(TEXTS.topUp, amountOrderAction(TEXTS.ask.topup, TEXTS.topUp, "topup", likelyTopUps().map(roundMoney)))] : []),
+    ...(can("topup") ? [entry(TEXTS.topUp, askTopUp(TEXTS.ask.topup, TEXTS.topUp, "topup", { presets: likelyTopUps().map(roundMoney) }))] : []),
     entry(menu.receipts, () => receipts(app)),
     ...(can("sale") && app.hasPrices ? [
       entry(menu.amount, () => desk.ask(TEXTS.ask.amount, "amount", TEXTS.ok, (value) => app.addAmount(value))),
@@ -68,9 +70,9 @@ export function more(app) {
   ]);
 
   const wristbands = () => [
-    entry(TEXTS.wristbands.refund, amountOrderAction(TEXTS.ask.refund, TEXTS.wristbands.refund, "refund")),
+    entry(TEXTS.wristbands.refund, () => desk.ask(TEXTS.ask.refund, "amount", TEXTS.ok, (value) => submitAmount(TEXTS.wristbands.refund, "refund", value))),
     entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
-    entry(TEXTS.wristbands.issue, () => desk.ask(TEXTS.ask.issue, "amount", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.issue} ${value}`, `issue ${value}`.trim()), { optional: true })),
+    entry(TEXTS.wristbands.issue, askTopUp(TEXTS.ask.issue, TEXTS.wristbands.issue, "issue", { optional: true })),
     entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
     entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
@@ -90,6 +92,16 @@ function submitOrder(app, name, command) {
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
   app.do(command);
+}
+
+// Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.
+export function confirmTopUp(app, amount, proceed, retype = () => {}) {
+  const { desk } = app;
+  if (toMinor(amount) <= (app.about.large_top_up_minor ?? Infinity)) return proceed();
+  desk.menu(TEXTS.largeTopUp.ask(amount), () => [
+    { name: TEXTS.largeTopUp.change, act: () => { desk.close(); retype(); } },
+    { name: TEXTS.largeTopUp.confirm(amount), act: () => { desk.close(); proceed(); } },
+  ], { wide: true });
 }
 
 // Take deposit items back at a register that shows a keypad instead of products, such as a till.

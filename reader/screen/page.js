@@ -5,7 +5,7 @@ import { Closing } from "./closing.js";
 import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
 import { watchKeyboard } from "./keyboard.js";
-import { signIn } from "./menus.js";
+import { confirmTopUp, signIn } from "./menus.js";
 import { money, setDecimals, toMinor } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { Orders } from "./orders.js";
@@ -234,6 +234,16 @@ class App {
   pay() {
     if (!this.sells || !this.isEntering || this.orders.sending) return;
     if (this.about.needs_sign_in) return signIn(this);
+    if (this.orderCommand !== "topup") return this.submitDraft();
+    const { typed, amount } = this.desk;
+    confirmTopUp(this, amount, () => {
+      this.desk.typed = typed; // The question has cleared the keypad.
+      if (this.sells && !this.orders.sending) this.submitDraft();
+      else this.edited();
+    });
+  }
+
+  submitDraft() {
     const order = this.orders.takeDraft();
     if (!this.hasPrices) order.setTyped(this.desk.amount, { isTopUp: this.orderCommand === "topup" });
     this.orders.submit(order);

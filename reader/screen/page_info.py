@@ -71,7 +71,7 @@ class PageInfo:
 
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
-        backlog, abilities = self._backlog(), self._abilities()
+        backlog, abilities, config = self._backlog(), self._abilities(), self._device.venue.document()
         return RegisterInfo(
             name=self._device.certificate.name,
             minute=self._register.clock.minute(),
@@ -90,6 +90,7 @@ class PageInfo:
             left=self._low_stock,
             catch_up_percent=None if backlog is None else backlog.percent,
             clock_is_wrong=self._register.clock.fault() is not None,
+            large_top_up_minor=None if config is None else config.large_top_up_minor,
         )
 
     async def run(self) -> None:

@@ -212,6 +212,8 @@ class RegisterInfo:
     """The progress of catching up, while the reader is far behind."""
     clock_is_wrong: bool = False
     """True while the reader's clock is evidently wrong. An order without a minute then gets the usual prices."""
+    large_top_up_minor: int | None = None
+    """The amount above which staff confirm a top-up. None without a venue configuration."""
 
 
 @dataclass(frozen=True, slots=True)

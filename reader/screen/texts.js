@@ -61,6 +61,11 @@ export const TEXTS = {
   giveBack: _("Give back"),
   waits: _("Next"),
   topUp: _("Top up"),
+  largeTopUp: {
+    ask: (amount) => _("{amount} is a large top-up. Is the amount correct?", { amount }),
+    change: _("Change amount"),
+    confirm: (amount) => _("Yes, top up {amount}", { amount }),
+  },
   takeBack: _("Take back"),
   delete: _("Delete the last digit"),
 

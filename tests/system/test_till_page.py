@@ -13,7 +13,7 @@ import pytest
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.hardware.network_printer import NetworkPrinter
-from tests.support.processes.commands import CATALOGUE, SETTLEMENT
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT, VENUE
 from tests.support.processes.deployment import (
     Reader,
     create_office,
@@ -32,8 +32,10 @@ PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glas
 
 
 def top_up(staff, till, printer):
+    staff.type("200")
+    staff.touch("Top up", "Change amount")
     staff.type("20")
-    staff.touch("Top up")
+    staff.touch("Top up", "Yes, top up 20.00")
     staff.sees("plain", "TO TOP UP")
     till.present()
     number = till.program.until("green")["wristband"]
@@ -91,6 +93,7 @@ def takings(ledger):
 def test_shift_at_a_till(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
     publish_list(office, CATALOGUE, PRICES)
+    assert "above EUR 19.99" in run_ok(VENUE, "edit", "--venue", office, "--confirm-top-up-above", "19.99")
     ledger = enrol(office, "Ledger", "settlement")
     gateway = enrol(office, "Gate", "gateway")
     gate = stack.enter_context(start_gateway(gateway, port_of(stack.enter_context(start_settlement(ledger)))))

@@ -87,6 +87,7 @@ class ConfigFields:
     siret: str | None = None
     vat_number: str | None = None
     courier_zones: tuple[tuple[str, int], ...] = ()
+    confirm_top_up_minor: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +115,7 @@ class ConfigEdit:
     vat_number: str | None = None
     courier_zones: tuple[tuple[str, int], ...] = ()
     """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
+    confirm_top_up_minor: int | None = None
 
 
 class _Field(NamedTuple):
@@ -153,6 +155,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     "fiscal": _Field(ScalarType.Str, lambda value: True),
     "cash_rounding_minor": _int_field(NO_ROUNDING, INCREMENT_MINOR_MAX),
     **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
+    "confirm_top_up_minor": _int_field(0, AMOUNT_MINOR_MAX),
 }
 """The scalar fields, in the order in which a change writes them.
 

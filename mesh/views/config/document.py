@@ -68,6 +68,13 @@ class VenueConfig:
     """The seller's details on receipts; None or empty if they are not stated. Earlier releases ignore them."""
     courier_zones: tuple[tuple[str, int], ...] = ()
     """The zones that couriers serve, each with the expected minutes between visits. Earlier releases ignore them."""
+    confirm_top_up_minor: int | None = None
+    """The stated :attr:`large_top_up_minor`, or None for the default. Earlier releases ignore it."""
+
+    @property
+    def large_top_up_minor(self) -> int:
+        """The amount above which a register's page asks staff to confirm a top-up."""
+        return 2 * self.per_tap_cap_minor if self.confirm_top_up_minor is None else self.confirm_top_up_minor
 
     @property
     def takes_small_chips(self) -> bool:

@@ -14,7 +14,7 @@ from mesh.shell.devices.device import open_device
 from mesh.views.wristbands.number import wristband_number
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
-from tests.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Venue, Wristband
 
 
 class Till:

@@ -299,6 +299,28 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
 
 
 @pytest.mark.full
+def test_top_up_above_the_set_amount_asks_once(browser):
+    about = RegisterInfo("Till", 22 * 60 + 47, True, 0, "", False, SELLS, (), large_top_up_minor=10_000)
+    with still_page(browser, about=about, size=(800, 480)) as still:
+        staff = Fingers(still.page)
+        for path, command in ((["Top up"], "topup"), (["Wristbands", "New wristband"], "issue")):
+            staff.touch("More", *path)
+            staff.type("1000")
+            staff.touch("OK", "Change amount")
+            staff.type("100")
+            staff.touch("OK", "More", *path)
+            staff.type("100.01")
+            staff.touch("OK")
+            staff.reads("100.01 is a large top-up")
+            assert still.said == [f"{command} 100.00"] and not wrong(still.page)
+            staff.touch("Yes, top up 100.01")
+            assert still.said == [f"{command} 100.01"]
+        staff.type("500")
+        staff.touch("Pay")
+        assert still.said == ["sale 500.00"]
+
+
+@pytest.mark.full
 def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser):
     number, asks = "6500-0482-9301-6529-5926", ("voucher", "cash", Choice.CANCEL)
     for many in (0, 8):
