@@ -1,4 +1,4 @@
-"""`tapmesh cases`: list, show, export, verify and resolve double spends."""
+"""`tapmesh cases`: find wristbands, and list, show, export, verify and resolve double spends."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import trio
 from click.core import ParameterSource
 
 from mesh.commands import cases_text
+from mesh.commands.cases_find import find_by_number, find_by_top_up, parse_moment
 from mesh.commands.cases_json import (
     Fields,
     cases_document,
@@ -41,6 +42,7 @@ from mesh.shell.office.cases import record_decision, record_top_up_credit
 from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
+from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery
 from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
@@ -48,14 +50,17 @@ _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 
 
-def _source_options(command: Callable[..., None]) -> Callable[..., None]:
+def _directory_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
         click.option("--venue", type=DIRECTORY, help="Event directory [default: the one here, or the one last used]."),
         click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
-        click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False),
     ):
         command = option(command)
     return command
+
+
+def _source_options(command: Callable[..., None]) -> Callable[..., None]:
+    return click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False)(_directory_options(command))
 
 
 def _source_directory(place: Path | None, directory: Path | None, venue: Path | None, **network: Any) -> Path:
@@ -84,7 +89,7 @@ def _fetch_if_possible(venue: Path, **network: Any) -> None:
 
 @click.group()
 def cases() -> None:
-    """Inspect, prove and resolve double spends.
+    """Find a wristband; inspect and resolve double spends.
 
     A case is a wristband record that was spent more than once. Name it by its id, by a prefix of the id, or by the
     wristband's number.
@@ -142,6 +147,57 @@ def history(number: str, *, as_json: bool, **location: Any) -> None:
         print_json(document)
     else:
         echo_lines(cases_text.history_lines(document))
+
+
+@cases.command()
+@click.argument("number", metavar="[WRISTBAND]", required=False)
+@click.option("--till", metavar="NAME", help="The till that took the top-up.")
+@click.option("--amount", help="The amount of the top-up, for example 50.")
+@click.option("--at", metavar="TIME", help="Its local time: 21:14 on any day, or '2031-07-04 21:14'.")
+@click.option(
+    "--within",
+    type=click.IntRange(min=1),
+    default=WITHIN_MINUTES,
+    show_default=True,
+    metavar="MINUTES",
+    help="How far from --at the top-up may be.",
+)
+@click.option("--limit", type=click.IntRange(min=1), default=MATCHES_SHOWN, show_default=True, help="Top-ups to list.")
+@_directory_options
+@network_options
+@_JSON
+def find(
+    number: str | None,
+    till: str | None,
+    amount: str | None,
+    at: str | None,
+    within: int,
+    limit: int,
+    *,
+    as_json: bool,
+    **location: Any,
+) -> None:
+    """Find a wristband by its number or by a top-up, and show its history.
+
+    The top-ups nearest to --at come first, or else the latest. The history follows if they belong to one wristband.
+
+    \b
+    Examples:
+      tapmesh cases find 3f9a-77c2
+      tapmesh cases find --till Entrance --amount 50 --at 21:14
+    """
+    with exit_on_error():
+        if (number is None) == ({till, amount, at} == {None}):
+            raise LocalError("give either a wristband's number, or at least one of --till, --amount and --at")
+        query = TopUpQuery(till, at=None if at is None else parse_moment(at), within_minutes=within)
+        directory = _source_directory(None, **location)
+        document = (
+            find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)
+        )
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.search_lines(document))
 
 
 @cases.command()

@@ -9,6 +9,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.entries.transaction import Transaction
 from mesh.shell.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.views.reports.top_up_search import TopUpMatches
 from mesh.views.wristbands.account import Basis, WristbandAccount
 from mesh.views.wristbands.cases import (
     Branch,
@@ -40,6 +41,20 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
         "cases": [case.id for case in cases_of(source, card)],
         "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
     }
+
+
+def search_document(source: CaseSource, matches: TopUpMatches, history: Fields | None) -> Fields:
+    top_ups = [
+        {
+            **_account_fields(match.card, source.account(match.card)),
+            "till": match.till,
+            "time_ms": match.time_ms,
+            "amount_minor": match.amount_minor,
+            "is_valid": match.is_valid,
+        }
+        for match in matches.best
+    ]
+    return {**_currency_fields(source), "top_ups": top_ups, "has_more": matches.has_more, "history": history}
 
 
 def top_up_credit_fields(recorded: RecordedTopUpCredit, reached: Sequence[str]) -> Fields:

@@ -54,6 +54,29 @@ def show_lines(document: Fields) -> Iterator[str]:
         yield from _status_lines(case)
 
 
+def search_lines(document: Fields) -> Iterator[str]:
+    top_ups, history, money = document["top_ups"], document["history"], _money_format(document)
+    if top_ups:
+        rows = [
+            (
+                *(top_up["wristband"], _time(top_up["time_ms"], "%Y-%m-%d %H:%M:%S"), top_up["till"]),
+                money(top_up["amount_minor"]) + ("" if top_up["is_valid"] else " (not valid)"),
+                money(top_up["balance_minor"]),
+            )
+            for top_up in top_ups
+        ]
+        yield from _table([("WRISTBAND", "TIME", "TILL", "TOP-UP", "BALANCE NOW"), *rows])
+        yield ""
+    if history is not None:
+        yield from history_lines(history)
+    elif not top_ups:
+        yield "No matching top-up is known here. Widen the search, or wait until the till has synced."
+    else:
+        if document["has_more"]:
+            yield "More top-ups match. Narrow the search with --till, --amount or --at, or raise --limit."
+        yield "Ask the guest what they bought, and compare: tapmesh cases find WRISTBAND"
+
+
 def history_lines(history: Fields) -> Iterator[str]:
     money, number = _money_format(history), history["wristband"]
     yield f"Wristband {number} has {money(history['balance_minor'])} in its account."

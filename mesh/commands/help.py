@@ -17,7 +17,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "catalogue": "Publish the price list.",
         "staff": "Publish the list of cashiers.",
         "stock": "Record deliveries to bars.",
-        "cases": "Inspect, prove and resolve double spends.",
+        "cases": "Find a wristband; inspect and resolve double spends.",
         "plan": "Estimate clone detection and settlement delays for a site.",
         "exposure": "Estimate the worst loss from clones or a stolen device.",
     },
@@ -54,6 +54,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
 EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "bench": ("tapmesh bench sync --entries 20000 --logs 10",),
     "cases": (
+        "tapmesh cases find --till Entrance --amount 50 --at 21:14 --venue ./event",
         "tapmesh cases list --dir ./gateway",
         "tapmesh cases show 3f9a-77c2 --dir ./gateway",
         "tapmesh cases export 3f9a-77c2 --dir ./settlement --out case.cbor",

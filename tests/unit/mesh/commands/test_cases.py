@@ -2,6 +2,7 @@
 
 import json
 from contextlib import closing
+from datetime import datetime
 
 import pytest
 import trio
@@ -150,6 +151,37 @@ def test_history_names_the_taps_that_resolve_disputes(scene, tmp_path, monkeypat
     assert "EUR 45.00 credited for reimbursements" in (text := run("history", number, office)) and "disputed" in text
     assert "has no proof" in run("export", number, office, "--out", tmp_path / "proof", exit_code=2)
     assert "no case or wristband" in run("history", "0000-0000", office, exit_code=2)
+
+
+def test_wristband_is_found_by_number_or_top_up_on_a_device_a_ledger_and_at_the_office(scene, tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.office.publishing._FIRST_S", 0)
+    band, scene.till.time_ms = Wristband(VENUE, 2), round(datetime.fromisoformat("2031-07-04 09:14").timestamp() * 1000)
+    band.issue(scene.till, 2000)
+    band.sell(scene.bar_a, 650)
+    Wristband(VENUE, 3).issue(scene.till, 3000)
+    number, device = wristband_number(band.card), ("--dir", device_with(scene, tmp_path / "device"))
+    ledger, office = ledger_with(scene, tmp_path / "ledger"), office_with(scene, tmp_path / "office")
+    history = json.loads(run("history", number, *device, "--json"))
+    for place in (device, ("--dir", ledger), ("--venue", office, *OFFLINE)):
+        found = json.loads(run("find", "--till", "till", "--amount", "20,00", "--at", "9:20", *place, "--json"))
+        assert [(row["wristband"], row["balance_minor"]) for row in found["top_ups"]] == [(number, 1350)]
+        assert found["history"] == history == json.loads(run("find", number, *place, "--json"))["history"]
+
+    assert "sale EUR 6.50" in run("find", "--amount", "20", *device)
+    text = run("find", "--at", "2031-07-04 09:14", "--limit", "1", *device)
+    assert (
+        f"{number}   2031-07-04 09:14:00   Till   EUR 20.00" in text and "More top-ups" in text and "sale" not in text
+    )
+    assert "No matching top-up" in run("find", "--at", "2031-07-05 09:14", *device)
+    for arguments, problem in (
+        ((), "give either"),
+        ((number, "--amount", "20"), "give either"),
+        (("--at", "25:00"), "is not a time"),
+        (("--at", "0001-01-01 00:00"), "is not a time"),
+        (("--till", "Bar A"), "known tills: Till"),
+        (("--amount", "lots"), "lots"),
+    ):
+        assert problem in run("find", *arguments, *device, exit_code=2)
 
 
 def test_missing_top_up_is_credited_once_and_only_for_a_former_till(scene, tmp_path, monkeypatch):
