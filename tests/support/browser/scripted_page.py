@@ -93,11 +93,13 @@ class StillPage:
         seconds: float | None = None,
         change_minor: int | None = None,
         night: NightStatus | None = None,
+        *,
+        is_top_up: bool = False,
     ) -> None:
         """The reader shows this."""
         self._number += 1
         due = EUR.parse(panel.amount) if "cash" in panel.choices else None
-        checkout = CheckoutStatus(cash_due_minor=due, change_minor=change_minor)
+        checkout = CheckoutStatus(cash_due_minor=due, change_minor=change_minor, has_top_up_receipt=is_top_up)
         state = ScreenState(
             self._number, panel, None, "", EUR, seconds, checkout=checkout, night=night or NightStatus("Night 1")
         )

@@ -299,6 +299,18 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("many", [0, 8])
+def test_top_up_and_its_receipt_fit_with_their_buttons(browser, many):
+    green = Panel(Light.GREEN, "TOPPED UP", "EUR 120.00", LEFT, f"Paid by card: take no cash. {NUMBER}", SELLS)
+    receipt = replace(PANELS[-1], title="TOP-UP RECEIPT", staff=NUMBER, offers=(("Print", "print topup"),))
+    with still_page(browser, products(many) if many else ()) as still:
+        for size, (panel, button) in itertools.product(SIZES, ((green, "Receipt"), (receipt, "Print"))):
+            still.page.resize(*size)
+            still.says(panel, 9, is_top_up=True)
+            assert button in Fingers(still.page).text(".actions") and not wrong(still.page), (size, panel.title)
+
+
+@pytest.mark.full
 def test_top_up_above_the_set_amount_asks_once(browser):
     about = RegisterInfo("Till", 22 * 60 + 47, True, 0, "", False, SELLS, (), large_top_up_minor=10_000)
     with still_page(browser, about=about, size=(800, 480)) as still:
