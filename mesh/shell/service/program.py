@@ -368,8 +368,9 @@ async def _emit_entry_counts(device: Device, output: Output) -> None:
     while True:
         digest = device.node.frontier.digest()
         if digest != previous:
-            previous = digest
-            output.emit("held", None, entries=device.entries_held, digest=digest.hex())
+            previous, entries = digest, device.entries_held
+            await device.replica.committed()
+            output.emit("held", None, entries=entries, digest=digest.hex())
         await trio.sleep(ENTRY_COUNT_INTERVAL_S)
 
 

@@ -65,6 +65,7 @@ class StatusReporter:
     async def report(self) -> dict[str, Json]:
         device = self._device
         node = device.node.status(trio.current_time())
+        await device.replica.flushed()  # Other commands read the file, and must find what this status counts.
         own = await self._own(node.own_logs)
         await device.precedence.yield_to_tap()
         open_bars = _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms())

@@ -74,11 +74,7 @@ class Replica:
         self._enqueued += 1
         self._wake.set()
         if self._queued_bytes >= _BATCH_BYTES:
-            self._commit_within(0)
-
-    def _commit_within(self, delay_s: float) -> None:
-        self._commit_by = min(self._commit_by, trio.current_time() + delay_s)
-        self._commit_timer.deadline = min(self._commit_timer.deadline, self._commit_by)
+            self.request_commit(hurry=True)
 
     async def wait_for_room(self) -> None:
         if self._queued_bytes <= REPLICA_PENDING_BYTES_MAX:
@@ -89,9 +85,18 @@ class Replica:
 
     async def flushed(self, *, hurry: bool = True) -> None:
         """Wait until all writes queued so far are committed. Without `hurry`, allow for a short coalescing delay."""
-        target = self._enqueued
+        self.request_commit(hurry=hurry)
+        await self.committed()
+
+    def request_commit(self, *, hurry: bool = False) -> None:
+        """Commit the queued writes without waiting for the next sync."""
         if self._queue:
-            self._commit_within(0 if hurry else _COALESCE_S)
+            self._commit_by = min(self._commit_by, trio.current_time() + (0 if hurry else _COALESCE_S))
+            self._commit_timer.deadline = min(self._commit_timer.deadline, self._commit_by)
+
+    async def committed(self) -> None:
+        """Wait until all writes queued so far are committed, without bringing the commit forward."""
+        target = self._enqueued
         async with self._changed:
             while self._committed < target:
                 await self._changed.wait()

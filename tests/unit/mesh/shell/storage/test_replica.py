@@ -87,6 +87,15 @@ async def test_read_does_not_wait_for_the_next_sync(tmp_path, autojump_clock, hu
             assert trio.current_time() - began == pytest.approx(delay_s)
 
 
+async def test_waiting_for_a_commit_does_not_bring_it_forward(tmp_path, autojump_clock):
+    async with busy_replica(tmp_path) as traffic:
+        for _ in range(2):
+            traffic.put()
+            await traffic.replica.committed()
+            assert traffic.written == len(traffic.queued_at)
+        assert traffic.store.commits[-1] - traffic.store.commits[-2] == pytest.approx(REPLICA_SYNC_S)
+
+
 async def test_commits_are_prompt_again_after_a_pause(tmp_path, autojump_clock):
     async with busy_replica(tmp_path) as traffic:
         await trio.sleep((PROMPT_COMMITS + 2) * REPLICA_SYNC_S)
