@@ -248,7 +248,6 @@ class Host:
                 peer, since = self._connected_peers[link]
                 if link not in self._reported_in_sync:
                     self._reported_in_sync.add(link)
-                    self.replica.request_commit()
                     self.on_notice(notices.PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
                     self.links.on_in_sync(link)
