@@ -15,7 +15,7 @@ from gateway.fiscal.agent import AgentProgress
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, RecordAccepted, Replaying, Stopped
 from gateway.fiscal.state import Chain
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 

@@ -19,8 +19,8 @@ from gateway.fiscal.outbox import FiscalOutbox
 from gateway.fiscal.resources import ApiResource
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS
 from gateway.fiscal.state import Chain
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.fiscal_connection import FiscalConnection, FiscalLease
-from gateway.settlement.storage.opening import locate_ledger
 from gateway.settlement.storage.waiting import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot

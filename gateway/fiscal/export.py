@@ -32,7 +32,7 @@ from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import RecordAccepted
 from gateway.fiscal.protocol import classify_response
 from gateway.settlement.accounting.rows import LogRow
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.csv_export import NameCell, csv_delimiter, encode_csv, escape_formula

@@ -22,7 +22,7 @@ from gateway.fiscal.service import ABANDONED_LOGS, load_client_factory, open_sal
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.state import Chain
 from gateway.fiscal.takeover import find_processed
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
 from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError

@@ -24,8 +24,8 @@ from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.fiscal.service import ClientFactory, load_client_factory, load_register_config, open_sales
 from gateway.fiscal.setup import PREEXISTING_SYSTEMS, declare_version
 from gateway.settlement.accounting.rows import LedgerUnavailable
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.fiscal_marks import FiscalAckStore
+from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark
 from mesh.errors import LocalError

@@ -15,7 +15,7 @@ from pathlib import Path
 from gateway.fiscal.ordering import MoneyLog, ReceiptCopy, decode_document, order_sales
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable, LogRow
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry

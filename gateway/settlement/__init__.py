@@ -1,5 +1,5 @@
 """The settlement service and its ledger.
 
 `accounting` has the rules, `storage` and `postgres` store the ledger, `api` serves it, and `reports` presents it. The
-modules at this level are the public `sqlite_store`, the entry points in pyproject.toml, and `child_process`.
+modules at this level are the public `sqlite_store`, entry points, and those that combine several of these packages.
 """

@@ -18,7 +18,7 @@ import trio
 
 from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.child_process import ChildFailed, run_module
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.tables import Tables
 from mesh.errors import StorageError, TapmeshError

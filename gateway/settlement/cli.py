@@ -15,13 +15,14 @@ import trio
 from gateway.settlement.api.app import ServiceEvents, run_settlement
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListener
-from gateway.settlement.reports.audit import REBUILD_NEEDED, audit
+from gateway.settlement.audit import audit
+from gateway.settlement.file_store import MIGRATED_FILE
+from gateway.settlement.opening import configured_database, locate_ledger
+from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.reports.takings_command import show_takings
-from gateway.settlement.storage.file_store import MIGRATED_FILE
-from gateway.settlement.storage.opening import configured_database, locate_ledger
 from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -247,7 +248,7 @@ def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
                 f'no database is configured: add ledger = "postgresql://USER@HOST/DATABASE" to '
                 f"{directory / SETTINGS_FILE}. Nothing was changed"
             )
-        from gateway.settlement.storage import migration  # noqa: PLC0415  (optional dependency)
+        from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
 
         entries = run_interruptible(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
     echo(f"{entries} entries are in {store}: the ledger matches its entries")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.settlement.storage.opening import configured_database
+from gateway.settlement.opening import configured_database
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error

@@ -13,7 +13,7 @@ import pytest
 
 from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
 from gateway.settlement.accounting.rows import LedgerDamaged
-from gateway.settlement.reports.audit import LedgerOutdated, audit
+from gateway.settlement.audit import LedgerOutdated, audit
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger

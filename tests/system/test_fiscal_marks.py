@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.fiscal_marks import FiscalAckStore
+from gateway.settlement.opening import locate_ledger
 from mesh.core.fiscal_mark import FiscalMark, FiscalState
 from mesh.core.kinds import Kind, Lane
 from mesh.demo.shifted_clock import set_clock_offset

@@ -18,9 +18,9 @@ import trio
 
 from gateway.settlement.accounting.rows import LedgerUnavailable, OrderRow
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.reports.audit import audit_ledger
+from gateway.settlement.audit import audit_ledger
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_report
-from gateway.settlement.storage.opening import locate_ledger
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.errors import PeerError
 from tests.support.processes.commands import SETTLEMENT

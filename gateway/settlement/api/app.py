@@ -22,11 +22,11 @@ from gateway.settlement.api.server import listen, require_settlement, serve
 from gateway.settlement.api.service import SettlementService, UploadSummary
 from gateway.settlement.api.shop import ShopApi, ShopListener, read_shop_secrets
 from gateway.settlement.api.state import ActiveService, ServiceState
+from gateway.settlement.api.status import serve_status
 from gateway.settlement.checkpoint import keep_checkpoint
+from gateway.settlement.fiscal_marks import FiscalAckStore
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report_process import LedgerReporter
-from gateway.settlement.status import serve_status
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
-from gateway.settlement.storage.opening import locate_ledger
 from gateway.settlement.storage.store import ActiveLedger, LedgerStore
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.monitoring.monitor import Monitor

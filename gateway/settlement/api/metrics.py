@@ -11,7 +11,7 @@ from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.state import ServiceState
-from gateway.settlement.status import ledger_alerts
+from gateway.settlement.api.status import ledger_alerts
 from mesh.core.certificate import DeviceCertificate
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.samples import Histogram, Metric, MetricType, Sample

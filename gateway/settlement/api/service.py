@@ -35,8 +35,8 @@ from gateway.settlement.accounting.stock import ShopOrderRequest
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.child_process import ChildFailed
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.reports.report import status_report
-from gateway.settlement.storage.fiscal_marks import FiscalAckStore
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate

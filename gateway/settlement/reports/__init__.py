@@ -1,1 +1,1 @@
-"""The ledger's reports as text, CSV and JSON, and its audit."""
+"""The ledger's reports as text, CSV and JSON."""

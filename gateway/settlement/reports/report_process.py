@@ -9,8 +9,8 @@ from pathlib import Path
 import trio
 
 from gateway.settlement.child_process import run_module
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_report
-from gateway.settlement.storage.opening import locate_ledger
 from mesh.errors import TapmeshError
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.garbage_collector import freeze_loaded_objects

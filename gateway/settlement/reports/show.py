@@ -20,7 +20,7 @@ from gateway.settlement.accounting.results import (
 )
 from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.reports.audit import REBUILD_NEEDED
+from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import LISTED_MAX, suspect_device_warning, total_risk
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX

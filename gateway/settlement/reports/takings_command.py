@@ -15,8 +15,8 @@ import click
 from gateway.settlement.accounting.sales_journal import stored_shifts
 from gateway.settlement.accounting.takings import TakingsReport, compute_takings
 from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
-from gateway.settlement.storage.opening import locate_ledger
 from mesh.commands.inspection import format_time
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error

@@ -1,1 +1,1 @@
-"""Where a ledger is stored: choosing and opening its store, SQLite files, backups and migration."""
+"""What the ledger's stores share: their interface, the SQLite database, and backups."""

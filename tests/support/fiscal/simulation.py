@@ -315,7 +315,7 @@ class Agent:
         raise AssertionError((self.system.chain, self.news[-1]))
 
     def put(self, mark: FiscalMark) -> None:
-        """As :class:`gateway.settlement.storage.fiscal_marks.FiscalAckStore` does."""
+        """As :class:`gateway.settlement.fiscal_marks.FiscalAckStore` does."""
         if not self.marks or mark.receipt >= self.marks[mark.register].receipt:
             self.marks[mark.register] = decode_stored_mark(mark.encode())
 

@@ -15,8 +15,8 @@ from gateway.selftest.scenarios import NoSales, SelftestResult, SelftestRunner, 
 from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.accounting.stock import ProductStock
+from gateway.settlement.file_store import FileStore
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.storage.file_store import FileStore
 from mesh.core.currency import currency_of
 from mesh.core.kinds import Kind, Role
 from mesh.entries.payment_methods import PaymentMethod

@@ -12,9 +12,9 @@ import pytest
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.sender import FiscalAcksPublished
 from gateway.settlement.api.service import SettlementService
+from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE
-from gateway.settlement.storage.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from gateway.settlement_api import StatementPage, decode_statement_page
 from mesh.core.fiscal_mark import BadMark, FiscalState, sign_mark, verify_mark
 from mesh.core.kinds import Kind, Lane, Role

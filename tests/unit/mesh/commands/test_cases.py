@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from gateway.settlement.accounting.ingest import LedgerIngest
 from gateway.settlement.accounting.ledger import Account
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.commands.cases import cases

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.forward import Forwarder, LocalHead, SentBatch
 from gateway.forwarding.acknowledgements import AcknowledgementBudget
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.takings import TakingsReport, sum_takings
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.takings_report import (

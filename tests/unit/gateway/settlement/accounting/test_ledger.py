@@ -10,7 +10,7 @@ import pytest
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.api.service import find_bad_signatures
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import WrongVenue
 from gateway.settlement_api import BatchResult, BatchStatus, OfferedBatch

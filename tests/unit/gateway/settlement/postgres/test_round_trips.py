@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 from gateway.settlement.api.service import check_signatures
+from gateway.settlement.audit import audit_ledger
 from gateway.settlement.postgres.connection import Session
-from gateway.settlement.reports.audit import audit_ledger
 from gateway.settlement.reports.report import ledger_report, status_report
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role

@@ -4,7 +4,7 @@ import pickle
 import subprocess
 import sys
 
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role

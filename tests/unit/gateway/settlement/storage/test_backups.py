@@ -11,7 +11,7 @@ import apsw
 import pytest
 
 from gateway.settlement.accounting.rows import LedgerDamaged
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.backups import LedgerFileState, back_up, inspect_ledger_file

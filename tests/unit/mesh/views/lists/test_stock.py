@@ -14,7 +14,7 @@ import pytest
 from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
 from gateway.settlement.accounting.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.reports.audit import audit
+from gateway.settlement.audit import audit
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.chain import parse_genesis, split_batch, validate_batch

@@ -6,8 +6,8 @@ from itertools import permutations
 
 import pytest
 
+from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
-from gateway.settlement.reports.audit import audit as verify_ledger
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.commands.cases_json import cases_document, history_document

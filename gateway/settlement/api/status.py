@@ -10,8 +10,8 @@ import trio
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.state import ServiceState
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_counts
-from gateway.settlement.storage.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import Identity

@@ -12,10 +12,11 @@ from typing import Final
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import check_signatures, find_bad_signatures
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
-from gateway.settlement.storage.opening import locate_ledger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import encode_batch
@@ -23,10 +24,6 @@ from mesh.errors import LocalError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, VERIFY_ENTRIES_PER_STEP_MAX
 
 BATCHES_PER_TRANSACTION: Final = 64
-REBUILD_NEEDED: Final = (
-    "this ledger was posted by an earlier version of tapmesh under different rules. No entries are lost: start the "
-    "settlement service once to rebuild it"
-)
 
 
 class LedgerOutdated(LocalError):

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.storage.opening import locate_ledger
+from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import VenueRoot

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gateway.settlement.file_store import FileStore
 from gateway.settlement.storage.database import DATABASE_FILE
-from gateway.settlement.storage.file_store import FileStore
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError

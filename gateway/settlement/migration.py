@@ -12,15 +12,15 @@ from pathlib import Path
 
 import trio
 
+from gateway.settlement.audit import audit_ledger
+from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.postgres.fiscal import write_acks
 from gateway.settlement.postgres.ledger import load_ledger
 from gateway.settlement.postgres.store import PostgresStore
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.postgres.transfer import import_ledger
-from gateway.settlement.reports.audit import audit_ledger
 from gateway.settlement.storage import database
 from gateway.settlement.storage.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
-from gateway.settlement.storage.file_store import MIGRATED_FILE
 from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE, read_acks_file
 from gateway.settlement.storage.schema import create_missing_tables
 from gateway.settlement.storage.waiting import wait_briefly

@@ -1,0 +1,8 @@
+"""Advice that the reports and the audit share."""
+
+from typing import Final
+
+REBUILD_NEEDED: Final = (
+    "this ledger was posted by an earlier version of tapmesh under different rules. No entries are lost: start the "
+    "settlement service once to rebuild it"
+)
