@@ -12,17 +12,17 @@ from datetime import datetime, time, tzinfo
 from typing import Final
 
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.fields import BODY, KIND, TIME_MS
 from mesh.entries.tap_body import decode_tap, peek_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.holdings import Holdings
+from mesh.views.sales.journal import CASH_IN_OPERATIONS
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20
-_TOP_UPS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 24 * 60 * _MINUTE_MS
 
@@ -114,7 +114,7 @@ def _has_amount(body: bytes, wanted_minor: int | None) -> bool:
         _, operation, amount_minor = peek_tap(body)
     except IndexError:
         return False
-    return operation in _TOP_UPS and wanted_minor in {None, amount_minor}
+    return operation in CASH_IN_OPERATIONS and wanted_minor in {None, amount_minor}
 
 
 def _rank(time_ms: int, query: TopUpQuery) -> int | None:
