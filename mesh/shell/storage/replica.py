@@ -74,7 +74,7 @@ class Replica:
         self._enqueued += 1
         self._wake.set()
         if self._queued_bytes >= _BATCH_BYTES:
-            self.request_commit(hurry=True)
+            self._request_commit(hurry=True)
 
     async def wait_for_room(self) -> None:
         if self._queued_bytes <= REPLICA_PENDING_BYTES_MAX:
@@ -85,10 +85,10 @@ class Replica:
 
     async def flushed(self, *, hurry: bool = True) -> None:
         """Wait until all writes queued so far are committed. Without `hurry`, allow for a short coalescing delay."""
-        self.request_commit(hurry=hurry)
+        self._request_commit(hurry=hurry)
         await self.committed()
 
-    def request_commit(self, *, hurry: bool = False) -> None:
+    def _request_commit(self, *, hurry: bool) -> None:
         """Commit the queued writes without waiting for the next sync."""
         if self._queue:
             self._commit_by = min(self._commit_by, trio.current_time() + (0 if hurry else _COALESCE_S))
