@@ -10,15 +10,14 @@ from pathlib import Path
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import EnrolmentResponse
-from mesh.core.entry import Position
+from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
 from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
-from mesh.node.feed import trusted_head
 from mesh.node.index import APPLICATION_LANE
-from mesh.node.member import Node, host_of
+from mesh.node.member import IndexHost, Node, host_of
 from mesh.shell.identity.enrolment import install_certificate, make_device
 from mesh.shell.office.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.office.restore_detection import record_location
@@ -121,7 +120,7 @@ class Authority:
         if keep is None:
             logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
-            cutoff = {log_id: head for log_id in log_ids if (head := await trusted_head(host, host.index, log_id))}
+            cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
         else:
             cutoff = _last_positions(keep, member.name)
         numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
@@ -134,6 +133,14 @@ class Authority:
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)
+
+
+async def _trusted_head(host: IndexHost, log_id: bytes) -> Position | None:
+    """Return a log's last trusted entry that is stored without a gap, unless that is only its genesis."""
+    stored_to = max((head.seq for head in host.node.frontier.logs[log_id].heads()), default=0)
+    seq = min(stored_to, host.index.trust.log_trust(log_id).counted_to or 0)
+    identifiers = map(entry_id, await host.read_entry(log_id, seq) if seq else ())
+    return next((Position(seq, one) for one in identifiers if host.index.trust.counts(log_id, seq, one)), None)
 
 
 def _last_positions(entries: Iterable[object], author: str) -> dict[bytes, Position]:

@@ -27,14 +27,6 @@ def public_entry(author: str, entry: signed.Entry) -> Entry:
     return Entry(author, entry.log_id, entry.seq, entry.id, entry.time_ms, entry.kind, entry.body)
 
 
-async def trusted_head(host: Host, index: LogIndex, log_id: bytes) -> Position | None:
-    """Return a log's last trusted entry that is stored without a gap, unless that is only its genesis."""
-    stored_to = max((head.seq for head in host.node.frontier.logs[log_id].heads()), default=0)
-    seq = min(stored_to, index.trust.log_trust(log_id).counted_to or 0)
-    identifiers = map(entry_id, await host.read_entry(log_id, seq) if seq else ())
-    return next((Position(seq, one) for one in identifiers if index.trust.counts(log_id, seq, one)), None)
-
-
 class Feed:
     """The events that follow `cursor`. Changes of trust come before further entries."""
 
