@@ -1,10 +1,8 @@
-"""Compare a node's append rate with and without each attack, and print JSON. See README.md."""
+"""Compare a node's append rate with and without each attack, and write result.json. See README.md."""
 
 from __future__ import annotations
 
-import json
 import os
-import platform
 import secrets
 import signal
 import statistics
@@ -33,7 +31,9 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from tests.support.factory import EnrolledDevice, Venue
+from tools.results import write_result
 
+RESULT: Final = Path(__file__).with_name("result.json")
 WARM_UP_S: Final = 1.0
 MEASURED_S: Final = 1.0
 TURNS: Final = 20
@@ -187,8 +187,6 @@ async def measure(directory: Path) -> dict[str, object]:
         refused = network.refused
         nursery.cancel_scope.cancel()
     return {
-        "machine": f"{platform.system()} {platform.machine()}, {os.cpu_count()} cores, Python {sys.version.split()[0]}",
-        "load_at_the_end": os.getloadavg()[0],
         "turns": TURNS,
         "refused_connections": refused,
         "attacks": results,
@@ -201,7 +199,7 @@ def main() -> None:
         trio.run(attacks(Attacker(int(port), Path(directory)))[name])
         return
     with tempfile.TemporaryDirectory() as directory:
-        print(json.dumps(trio.run(measure, Path(directory)), indent=1))
+        write_result(RESULT, trio.run(measure, Path(directory)))
 
 
 if __name__ == "__main__":

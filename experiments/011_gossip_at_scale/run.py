@@ -1,10 +1,8 @@
-"""Measure gossip latency and redundancy among 300 readers on a lossy network, and print JSON. See README.md."""
+"""Measure gossip latency and redundancy among 300 readers on a lossy network, and write result.json. See README.md."""
 
 from __future__ import annotations
 
 import argparse
-import json
-import platform
 import statistics
 import sys
 import time
@@ -18,11 +16,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.replication.messages import (
     Announce,
     BatchMessage,
-    DurableAck,
     Message,
-    Prune,
-    SummaryRequest,
-    TransferPlan,
     decode_message,
 )
 from mesh.testing.scenario import CourierConfig, LinkQuality, PeopleConfig, Scenario, ZoneConfig
@@ -32,7 +26,9 @@ from mesh.testing.venue_sim.faults import FaultInjector
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
+from tools.results import write_result
 
+RESULT: Final = Path(__file__).with_name("result.json")
 READERS: Final = 300
 TILLS_SHARE: Final = 0.3
 QUALITY: Final = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
@@ -42,14 +38,6 @@ WARM_UP_S: Final = 122.0
 CLONE_SALE_MINOR: Final = 100
 DRAIN_S: Final = 5.0
 """Extra time for entries that are in flight when the measurement ends."""
-RESULT_KEYS: Final = {
-    BatchMessage: "RunMessage",
-    DurableAck: "Kept",
-    Prune: "Quiet",
-    SummaryRequest: "Tell",
-    TransferPlan: "Plan",
-}
-"""Keys of `bytes_by_message` that differ from the message's class name."""
 
 
 class PropagationRecorder:
@@ -94,7 +82,7 @@ class Traffic:
             data = data[size:]
 
     def _message(self, message: Message, size: int) -> None:
-        name = RESULT_KEYS.get(type(message), type(message).__name__)
+        name = type(message).__name__
         self.bytes[name] = self.bytes.get(name, 0) + size
         match message:
             case BatchMessage():
@@ -218,7 +206,7 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
             },
             "pairs": pairs,
             "pairs_never": pairs - len(propagation.delays),
-            "pairs_within_500_ms": round(sum(delay <= 0.5 for delay in propagation.delays) / max(1, pairs), 5),
+            "pairs_within_1_s": round(sum(delay <= 1.0 for delay in propagation.delays) / max(1, pairs), 5),
             "copies": round(traffic.entries / max(1, accepted), 4),
             "session_bytes_per_entry_byte": round(network_bytes / max(1, entry_bytes), 3),
             "mean_entry_bytes": round(entry_bytes / max(1, accepted), 1),
@@ -337,16 +325,17 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--readers", type=int, default=READERS)
     parser.add_argument("--taps", type=float, default=100.0)
-    parser.add_argument("--clones", type=int, default=20)
-    parser.add_argument("--seconds", type=float, default=20.0)
+    parser.add_argument("--clones", type=int, default=25)
+    parser.add_argument("--seconds", type=float, default=5.0)
     parser.add_argument("--courier-seconds", type=float, default=400.0)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--result", type=Path, default=RESULT)
     args = parser.parse_args()
     result = {
         "courier": measure_courier(args.courier_seconds, args.seed),
         **measure(args.readers, args.taps, args.clones, args.seconds, args.seed),
     }
-    print(json.dumps({**result, "machine": f"{platform.machine()}, Python {platform.python_version()}"}, indent=1))
+    write_result(args.result, result)
 
 
 if __name__ == "__main__":

@@ -7,10 +7,7 @@ Needs root, iproute2 and util-linux. The host's network is not affected. See REA
 
 from __future__ import annotations
 
-import json
 import os
-import platform
-import subprocess
 import sys
 import time
 from collections.abc import Sequence
@@ -44,6 +41,7 @@ from tests.support.processes.readers import (  # noqa: E402
     stored_tap_ids,
     until_converged,
 )
+from tools.results import write_result  # noqa: E402
 
 NODES: Final = 12
 IDLE_S: Final = 60.0
@@ -241,11 +239,6 @@ def audit_stores(bars: Sequence[Bar], root: Path) -> Result:
     }
 
 
-def current_commit() -> str:
-    described = ["git", "-C", str(HERE), "describe", "--always", "--dirty", "--abbrev=12"]
-    return subprocess.run(described, check=False, capture_output=True, text=True).stdout.strip()
-
-
 def main(target: Path) -> None:
     watch = Stopwatch()
     with TemporaryDirectory() as directory, lan() as network, ExitStack() as programs:
@@ -267,11 +260,8 @@ def main(target: Path) -> None:
         "cpu_s_per_node": {"median": median(cpu), "most": max(cpu)},
         "peak_mib_per_node": {"median": median(peaks), "most": max(peaks)},
         "wall_s": round(watch.read()),
-        "commit": current_commit(),
-        "machine": f"{os.cpu_count()} cores, Linux {platform.release()}, Python {platform.python_version()}",
     }
-    target.write_text(json.dumps(result, indent=1) + "\n", encoding="utf-8")
-    log_progress(json.dumps(result, indent=1))
+    write_result(target, result)
     assert at_the_end["byte_identical"] and not at_the_end["taps_missing_anywhere"]
     assert not at_the_end["findings_of_log_verify"]
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import os
-import platform
 import random
 import shutil
 import subprocess
@@ -22,8 +20,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 from tests.support.browser.chromium import Chromium, Page
 from tests.support.hardware.wristbands import until_gone
 from tests.support.processes.programs import Program, free_udp_port, run
+from tools.results import write_result
 
-ROUNDS: Final = 5
+RESULT: Final = Path(__file__).with_name("result.json")
+ROUNDS: Final = 2
 DECISIONS: Final = 100
 """Samples per round, for both the reader's page and the baseline page."""
 BOUND_MS: Final = 20.0
@@ -182,12 +182,9 @@ def main() -> None:
             for monitor in monitors:
                 monitor.done.set()
                 monitor.join()
-    machine = {
-        "machine": f"{platform.machine()}, {os.cpu_count()} cores, Linux {platform.release()}",
-        "python": platform.python_version(),
+    conditions = {
         "chromium": version,
-        "load_average": round(os.getloadavg()[0], 1),
-        "before_other_programs": os.sched_getscheduler(0) in (os.SCHED_RR, os.SCHED_FIFO),
+        "real_time_priority": os.sched_getscheduler(0) in (os.SCHED_RR, os.SCHED_FIFO),
         "cores_away_ms": percentiles([late for monitor in monitors for _, late in monitor.late]),
     }
     result = {
@@ -197,7 +194,7 @@ def main() -> None:
         "smallest_page": summary([milliseconds for _, milliseconds in baseline]),
         "smallest_page_while_no_core_was_away": summary(exclude_stalls(baseline, monitors)),
     }
-    print(json.dumps({"machine": machine, **result}, indent=2))
+    write_result(RESULT, conditions | result)
 
 
 if __name__ == "__main__":

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
+import statistics
 import sys
 import tempfile
 from collections import defaultdict
 from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +20,9 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.register.price_lists import products
+from tools.results import write_result
 
+RESULT: Final = Path(__file__).with_name("touches.json")
 PRODUCTS: Final = 300
 SIZE: Final = (1024, 768)
 STEPS: Final = {
@@ -45,7 +48,7 @@ _ARM: Final = """void (window.NAME = new Promise((done) => addEventListener("poi
 def measure(engine: str, sales: int, directory: Path, stack: ExitStack, *, nfc: bool) -> dict[str, list[float]]:
     """Make cash sales, and return each step's response times in milliseconds."""
     office = create_office(directory / "event")
-    rows = "".join(f"{product.name};5.50;20;{product.category}\n" for product in products(PRODUCTS) if product.category)
+    rows = "".join(f"{item.name};5.50;20;{item.category}\n" for item in products(PRODUCTS) if item.category)
     publish_list(office, CATALOGUE, f"product;price;vat;category\n{rows}")
     reader = Reader(enrol(office, "Bar A", "reader"), stack)
     address = reader.start("--screen", "0", nfc=nfc).first("screen")["address"]
@@ -65,18 +68,18 @@ def measure(engine: str, sales: int, directory: Path, stack: ExitStack, *, nfc: 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--engine", choices=ENGINES, action="append", help="default: all")
-    parser.add_argument("--sales", type=int, default=40)
-    parser.add_argument("--stall", action="store_true", help="no NFC reader, whose polls delay each command")
+    parser.add_argument("--sales", type=int, default=20)
+    parser.add_argument("--result", type=Path, default=RESULT)
     arguments = parser.parse_args()
-    for engine in arguments.engine or ENGINES:
+    result = defaultdict(dict)
+    for engine, register in product(arguments.engine or ENGINES, ("bar", "stall")):
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory, ExitStack() as stack:
-            durations = measure(engine, arguments.sales, Path(directory), stack, nfc=not arguments.stall)
-        ranks = {"p50": arguments.sales // 2, "p95": arguments.sales * 95 // 100, "max": -1}
-        steps = {
-            step: {name: round(sorted(times)[rank], 1) for name, rank in ranks.items()}
+            durations = measure(engine, arguments.sales, Path(directory), stack, nfc=register == "bar")
+        result[engine][register] = {
+            step: {"p50_ms": round(statistics.median(times)), "max_ms": round(max(times))}
             for step, times in durations.items()
         }
-        print(json.dumps({"engine": engine, "stall": arguments.stall, "ms": steps}), flush=True)
+    write_result(arguments.result, {"sales": arguments.sales, **result})
 
 
 if __name__ == "__main__":

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import os
-import platform
 import shutil
 import subprocess
 import sys
@@ -14,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind
 from mesh.core.signing import Domain
@@ -21,7 +21,9 @@ from mesh.ports import Signer
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_log_signer
 from mesh.shell.identity.pkcs11_uri import TokenUri
+from tools.results import write_result
 
+RESULT: Final = Path(__file__).with_name("result.json")
 SIGNATURES: Final = 2000
 TAP_BODY: Final = bytes(272)
 """The size of a sale's tap body."""
@@ -77,9 +79,7 @@ def main() -> None:
         if token is not None:
             make_device(directory / "token", "Bar B", token=token)
             result["soft_hsm"] = measure(load_log_signer(directory / "token"))
-    machine = {"python": platform.python_version(), "machine": platform.machine(), "cpus": os.cpu_count()}
-    json.dump({"machine": machine, "signatures": SIGNATURES, **result}, sys.stdout, indent=2)
-    print()
+    write_result(RESULT, {"signatures": SIGNATURES, **result})
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ GOSSIP_S: Final = 0.25
 """Delay per gossip hop in a busy zone: one tick of the replication node. Announcements usually take tens of ms."""
 CONTACT_SETUP_S: Final = 2.0
 """Time from coming into range to being synchronised. mDNS discovery takes 1.1 to 1.3 s and the TLS handshake 5 ms. A
-link then transfers 100,000 entries a second (experiment 001), about an hour of taps at a large venue.
+link then transfers tens of thousands of entries a second (docs/PERFORMANCE.md).
 """
 CYCLE_S_MIN: Final = 60.0
 """Shortest round of a courier and shortest mean time from one outage to the next."""

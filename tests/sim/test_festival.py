@@ -1,7 +1,7 @@
 """The full-scale scenario: three days, 80,000 people, 395,000 taps, 300 readers and long network outages.
 
-It takes about an hour and several gigabytes, so it runs in `make soak`; experiments/010_festival has a result. `make
-test-full` runs one simulated hour with a tenth of the readers.
+It takes about an hour and several gigabytes, so it runs in `make soak`. `make test-full` runs one simulated hour with a
+tenth of the readers.
 """
 
 from __future__ import annotations

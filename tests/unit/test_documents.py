@@ -30,7 +30,7 @@ def test_table_is_what_its_command_prints(document: str, command: str, below: st
     assert below.startswith(done.stdout), f"run {command} and put what it prints into docs/{document}"
 
 
-PAGES: Final = sorted([*TREE.glob("*.md"), *TREE.glob("docs/**/*.md"), *TREE.glob("experiments/*/*.md")])
+PAGES: Final = sorted([*TREE.glob("*.md"), *TREE.glob("docs/**/*.md"), *TREE.glob("experiments/**/*.md")])
 
 
 def anchors(page):

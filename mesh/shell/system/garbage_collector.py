@@ -1,7 +1,7 @@
 """Garbage collector tuning for latency-sensitive programs with large, long-lived heaps.
 
 With default settings, collection took a twelfth of the time of a bulk sync. Half of that was full collections, each
-blocking the event loop for 25 ms (experiments/001_sync_ceiling).
+blocking the event loop for 25 ms.
 """
 
 from __future__ import annotations
