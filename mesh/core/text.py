@@ -1,9 +1,10 @@
-"""Decoding of text files, and escaping of untrusted text for terminals."""
+"""Decoding of text files, and escaping and measuring of text for terminals."""
 
 from __future__ import annotations
 
 import codecs
 import re
+import unicodedata
 from typing import Final
 
 _UTF_16: Final = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
@@ -69,3 +70,15 @@ def printable(text: str) -> str:
     'gone [2J'
     """
     return "".join(char if char.isprintable() else " " for char in text)
+
+
+def display_width(text: str) -> int:
+    """Count columns: two for East Asian characters and emoji, none for accents and joiners."""
+    if text.isascii():
+        return len(text)
+    return sum(
+        0
+        if unicodedata.category(char) in {"Mn", "Me", "Cf"}
+        else 1 + (unicodedata.east_asian_width(char) in {"W", "F"})
+        for char in text
+    )
