@@ -32,14 +32,14 @@ EARLIEST_ZONE: Final = timezone(timedelta(hours=14))
 
 @click.group()
 def gateway() -> None:
-    """Forward the venue's logs to the settlement service and publish its acknowledgements."""
+    """Forward sales and other entries to the settlement service and to backends."""
 
 
 @gateway.command()
 @device_options
 @click.pass_context
 def run(context: click.Context, options: ProgramOptions) -> None:
-    """Forward until stopped. Commands on standard input: status, resend, quit."""
+    """Run the gateway until stopped. You can type: status, resend, quit."""
     if not options.upstreams:
         upstream = next(option for option in context.command.params if option.name == "upstreams")
         raise click.MissingParameter(ctx=context, param=upstream)
@@ -81,11 +81,11 @@ def secret(directory: Path) -> None:
 
 @gateway.command("dead-letters")
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object per tap or sale.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per tap or sale.")
 def dead_letters(directory: Path, as_json: bool) -> None:
-    """List the taps and sales that backends reject or fail on, with each error.
+    """List the taps and sales that could not be delivered to a backend, with the errors.
 
-    The device retries them while its program runs. Each leaves the list when its backend accepts it.
+    The device retries them while its program runs. They are removed from the list once delivered.
     """
     with exit_on_error():
         load_identity(directory)
@@ -93,7 +93,7 @@ def dead_letters(directory: Path, as_json: bool) -> None:
     for letter in letters:
         echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else str(letter))
     if not letters and not as_json:
-        echo("No dead letters.")
+        echo("No dead letters: no backend is rejecting any tap or sale.")
 
 
 @gateway.command()
@@ -103,23 +103,23 @@ def dead_letters(directory: Path, as_json: bool) -> None:
     "--since",
     type=click.DateTime(SINCE_FORMATS),
     metavar="'DATE HH:MM[+HH:MM]'",
-    help="Resend at least the events delivered since this time. Without a UTC offset, it may be in any time zone "
-    "[default: all].",
+    help="Resend at least the events delivered since this time. Without a UTC offset, the earliest time zone is "
+    "assumed [default: all].",
 )
 def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) -> None:
     """Resend taps and sales to backends, for example after a backend was restored from a backup.
 
-    Resending is idempotent. The forwarding program does the work and may keep running. To resend to a settlement
-    service, type 'resend' in the running gateway instead.
+    Resending is idempotent, and works while the device is running. To resend to a settlement service, type
+    'resend' in the running gateway instead.
     """
     with exit_on_error():
         addresses = parse_upstreams(upstreams)
         if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
-            raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' where its gateway runs")
+            raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' in the running gateway")
         since_s, scope = (0.0, "everything") if since is None else _resend_start(since)
         names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
         for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, names, since_s):
-            echo(f"{scope} will be resent to {backend} as soon as this device's program runs")
+            echo(f"{scope} will be resent to {backend} while this device is running")
 
 
 def _resend_start(since: datetime) -> tuple[float, str]:

@@ -171,7 +171,7 @@ def _parse_batch(item: object) -> OfferedBatch:
         case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
             return OfferedBatch(log_id, count, blob)
         case _:
-            raise BadSettlementMessage("a batch is [log_id(16), count, blob]")
+            raise BadSettlementMessage("a batch must be [log_id(16), count, blob]")
 
 
 def encode_upload_response(answer: UploadResponse) -> bytes:
@@ -218,7 +218,7 @@ def decode_heads(body: bytes) -> HeadsResponse:
         case [bytes(epoch), list(logs)] if len(logs) <= limits.LOGS_MAX:
             return HeadsResponse(_parse_epoch(epoch), tuple(map(_parse_log_heads, logs)))
         case _:
-            raise BadSettlementMessage("heads are [epoch, [[log_id, heads], ...]]")
+            raise BadSettlementMessage("heads must be [epoch, [[log_id, heads], ...]]")
 
 
 def _parse_log_heads(item: object) -> LogHeads:
@@ -228,7 +228,7 @@ def _parse_log_heads(item: object) -> LogHeads:
         ):
             return LogHeads(log_id, tuple(map(_parse_position, heads)))
         case _:
-            raise BadSettlementMessage("a log's heads are [log_id(16), [[seq, id(32)], ...]]")
+            raise BadSettlementMessage("a log's heads must be [log_id(16), [[seq, id(32)], ...]]")
 
 
 def _parse_position(item: object) -> Position:
@@ -236,7 +236,7 @@ def _parse_position(item: object) -> Position:
         case [seq, bytes(entry_id)] if len(entry_id) == ID_BYTES:
             return Position(_parse_int(seq, limits.ENTRY_SEQ_MAX), entry_id)
         case _:
-            raise BadSettlementMessage("a head is [seq, id(32)]")
+            raise BadSettlementMessage("a head must be [seq, id(32)]")
 
 
 def encode_statement_page(answer: StatementPage) -> bytes:
@@ -248,7 +248,7 @@ def decode_statement_page(body: bytes) -> StatementPage:
         case [bytes(epoch), next_since, bool(more), list(receipts)]:
             return StatementPage(_parse_epoch(epoch), _parse_int(next_since, 2**53), more, _parse_statements(receipts))
         case _:
-            raise BadSettlementMessage("a page is [epoch, next, more, [statement, ...]]")
+            raise BadSettlementMessage("a page must be [epoch, next, more, [statement, ...]]")
 
 
 def _parse_statements(items: Sequence[object]) -> tuple[bytes, ...]:

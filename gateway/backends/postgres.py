@@ -49,7 +49,7 @@ _OUTAGES: Final = ("25", "40", "53", "58")
 _REJECTIONS: Final = ("0A", "22", "23", "42501", "44", "P0")
 """Unsupported or invalid data, constraints, row security, view checks, and exceptions raised by triggers."""
 _TIMEOUTS: Final = ("55P03", "57014")
-_KEPT: Final = "Everything stays queued here meanwhile"
+_KEPT: Final = "Undelivered data stays queued on this device"
 
 
 class _Session(InterruptibleConnection):
@@ -107,7 +107,7 @@ class PostgresBackend:
         with trio.move_on_after(BATCH_TIMEOUT_S):
             return await self._run(session, transact)
         session.close()
-        text = f"{self._address} does not answer. {_KEPT}, and is retried automatically"
+        text = f"{self._address} is not responding. {_KEPT}, and is retried automatically"
         return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
 
     async def _run(self, session: _Session, work: Callable[[], BackendResponse]) -> BackendResponse:
@@ -179,7 +179,7 @@ class PostgresBackend:
         state, detail = error.sqlstate or "", describe_error(error, self._address)
         table, is_outage = self._table, not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
-            text = f"{self._address} rejects the batch ({detail}). {_KEPT}"
+            text = f"{self._address} rejected the batch ({detail}). {_KEPT}"
             return BackendResponse(DeliveryStatus.REFUSED, text)
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
@@ -191,14 +191,14 @@ class PostgresBackend:
             case psycopg.errors.InsufficientPrivilege():
                 grant = _GRANT.format(tables=table.name)
                 remedy = f"this user lacks privileges. Ask the owner to run:\n{grant}"
-                return self._misconfigured(f"may not be written to ({detail}): {remedy}")
+                return self._misconfigured(f"is not writable ({detail}): {remedy}")
             case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
                 remedy = (
-                    f"the table {table.name} has another schema. Rename it, or give it these columns:\n"
+                    f"the table {table.name} has different columns. Rename it, or give it these columns:\n"
                     f"{table.definition};"
                 )
                 return self._misconfigured(f"cannot store {table.key}s ({detail}): {remedy}")
             case _:
                 kind = DeliveryStatus.TIMED_OUT if state in _TIMEOUTS else DeliveryStatus.FAILED
-                text = f"{self._address} cannot be written to now: {detail}. {_KEPT}"
+                text = f"{self._address} is temporarily not writable: {detail}. {_KEPT}"
                 return BackendResponse(kind, text, is_outage=is_outage)

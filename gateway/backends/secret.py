@@ -41,7 +41,7 @@ def read_signing_keys(path: Path) -> list[bytes]:
     """Return the secrets in an existing file."""
     lines = " ".join(read_secret_lines(path, meaning="the secret for backends")).split()
     if not lines:
-        raise BadSecret(f"{path} is empty: add a secret (whsec_...). A deleted {SECRET_FILE} is generated again")
+        raise BadSecret(f"{path} is empty: add a secret (whsec_...). Or delete {SECRET_FILE} to generate a new one")
     return [_parse_secret(line, path) for line in lines]
 
 
@@ -63,6 +63,6 @@ def _parse_secret(line: str, path: Path) -> bytes:
     if not line.startswith(_PREFIX) or len(secret) not in _BYTES_ALLOWED:
         raise BadSecret(
             f"{path} has an invalid secret: each line must be {_PREFIX} and 24 to 64 bytes in base64. Webhook "
-            f"delivery is paused until this is fixed; every tap stays here"
+            f"delivery is paused until this is fixed; taps stay queued"
         )
     return secret

@@ -31,7 +31,7 @@ _EXCERPT_CHARS: Final = 200
 _RESPONSE_BYTES_MAX: Final = 64 * 1024
 """The status decides the outcome, so the rest of a longer response is not read."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
-_KEPT: Final = "Everything stays queued here"
+_KEPT: Final = "Undelivered data stays queued on this device"
 
 
 class WebhookBackend:
@@ -72,7 +72,7 @@ class WebhookBackend:
         except RequestFailed as error:
             kind = DeliveryStatus.TIMED_OUT if error.timed_out else DeliveryStatus.DISCONNECTED
             problem = replace(error, reason=redact(error.reason, *secrets)).describe(str(self._address))
-            text = f"{problem}. {_KEPT}{', and is retried automatically' if error.timed_out else ' meanwhile'}"
+            text = f"{problem}. {_KEPT}{', and is retried automatically' if error.timed_out else ''}"
             return BackendResponse(kind, text, is_outage=not error.may_have_arrived)
         if not events and response.status in _INVALID:
             # The receiver is up, and its schema requires at least one event.
@@ -100,7 +100,7 @@ class WebhookBackend:
         excerpt = " ".join(redact(body, *secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
         excerpt = f" ({excerpt})" if excerpt.isprintable() and excerpt and not excerpt.startswith("<") else ""
         explanation = _explain(kind, response, self._address.auth)
-        message = f"{self._address} answers {response.status}{excerpt}: {explanation}. {_KEPT}"
+        message = f"{self._address} returned {response.status}{excerpt}: {explanation}. {_KEPT}"
         pause_s = retry_after_s(response, clock_s)
         is_busy = pause_s is not None or response.status == HTTPStatus.TOO_MANY_REQUESTS
         server_s = parse_http_date(response.headers.get("date", ""))
@@ -136,12 +136,12 @@ def _explain(kind: DeliveryStatus, response: Response, auth: WebhookAuth) -> str
         case DeliveryStatus.UNAUTHORISED:
             return _explain_unauthorised(response, auth)
         case DeliveryStatus.MOVED if response.status == HTTPStatus.GONE:
-            return "the endpoint is gone. Give another address with --upstream"
+            return "the endpoint no longer exists. Change --upstream"
         case DeliveryStatus.MOVED:
             location = redact_address(response.headers.get("location", "another address"))
-            return f"it redirects to {location}, and redirects are not followed. Give the final address with --upstream"
+            return f"it redirects to {location}, and redirects are not followed. Set --upstream to the final address"
         case DeliveryStatus.REFUSED | DeliveryStatus.TOO_LARGE:
-            return "it rejects the batch"
+            return "it rejected the batch"
         case _:
             return "the request failed and will be retried"
 
@@ -149,7 +149,7 @@ def _explain(kind: DeliveryStatus, response: Response, auth: WebhookAuth) -> str
 def _explain_unauthorised(response: Response, auth: WebhookAuth) -> str:
     secret = "the secret " + (f"in {auth.secret_file}" if auth.secret_file else "that 'tapmesh gateway secret' shows")
     if auth.user is not None or auth.token_file or auth.headers_file:
-        return f"it does not accept our credentials or signature. Check the credentials, and that it has {secret}"
+        return f"it rejected the credentials or the signature. Check the credentials, and that it has {secret}"
     if response.headers.get("www-authenticate", "").lower().startswith(("basic", "bearer")):
-        return "it asks for credentials. Add USER:PASSWORD@ or #token_file=PATH to the address (docs/BACKENDS.md)"
-    return f"it does not accept our signature. Give it {secret}"
+        return "it requires credentials. Add USER:PASSWORD@ or #token_file=PATH to the address (docs/BACKENDS.md)"
+    return f"it rejected the signature. Configure it with {secret}"

@@ -48,7 +48,7 @@ CONTROL_SAMPLES: Final = 4
 _GOLDEN_RATIO: Final = 0.6180339887498949
 """Its multiples, modulo 1, spread evenly over a queue of any length."""
 _NOT_CONTACTED: Final = "the backend has not been contacted yet"
-_NO_DOCUMENT: Final = "nothing is sent yet: this device has not received the venue configuration with the currency"
+_NO_DOCUMENT: Final = "delivery is paused until this device receives the venue configuration"
 
 
 class Backend(Protocol):

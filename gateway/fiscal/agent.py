@@ -30,7 +30,7 @@ IDLE_S: Final = 1.0
 """Polling interval for new sales."""
 RETRY_S_MAX: Final = 60.0
 _REFUSED: Final = (
-    "Only this register's sales are blocked, and the agent keeps trying. Restart it after changing a setting; if the "
+    "Only this register's sales are delayed, and the agent keeps trying. Restart it after changing a setting; if the "
     "sales are too old, run 'tapmesh fiscal reset'"
 )
 _TOO_OLD: Final = (
@@ -210,7 +210,7 @@ class SystemAgent:
         if not isinstance(self.chain.phase, phases.Stopped):
             return 0.0
         advice = _TOO_OLD if stop is phases.StopReason.TOO_OLD else _REFUSED
-        return self._back_off(f"the API refuses a record, {self.chain.phase.message}", advice)
+        return self._back_off(f"the API rejects a record: {self.chain.phase.message}", advice)
 
     async def _catch_up(self) -> float | None:
         """Adopt records that the API has beyond the chain. Return the pause, or None if there are none."""

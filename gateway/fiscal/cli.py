@@ -38,7 +38,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
 
 _EXPORT_BYTES_MAX: Final = 4 * 1024**3
-_JSON = click.option("--json", "as_json", is_flag=True, help="Print machine-readable JSON.")
+_JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
 @click.group()
@@ -62,7 +62,7 @@ fiscal.add_command(probe)
     "--retry-rejected",
     "retries_rejected",
     is_flag=True,
-    help="Submit the rejected sales again, after correcting the cause. Not if the accountant has declared them.",
+    help="Resubmit rejected sales after correcting the cause. Do not use if the accountant has declared them.",
 )
 @click.option(
     "--patience",

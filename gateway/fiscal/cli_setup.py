@@ -61,7 +61,7 @@ def _print_example(context: click.Context, _parameter: click.Parameter, value: b
     help="Print an example COMPANY file.",
 )
 def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> None:
-    """Create COMPANY's organisation, taxpayer, locations and one system per register at the API.
+    """Register the company in the file COMPANY with the fiscal API, with one system per register.
 
     Safe to run again after a failure or with a changed file: existing resources are reused and updated.
     """

@@ -147,7 +147,9 @@ def read_company(data: bytes) -> Company:
     try:
         document = _Table("the company file", tomllib.loads(decode_text(data)), problems)
     except (ValueError, RecursionError) as error:
-        raise BadCompany(f"the company file is not TOML: {error}. Text and numbers like 01000 need quotes") from error
+        raise BadCompany(
+            f"the company file is not valid TOML: {error}. Text and numbers like 01000 need quotes"
+        ) from error
     document.allow(("company", "location", "settings"))
     table = _Table("[company]", document.table("company", "[company]").values, problems)
     table.allow(_COMPANY_KEYS)

@@ -122,7 +122,7 @@ def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
             verified = _verify_entries(entries, root)
             for name, table in _build_tables(verified, about).items():
                 if file.read(name) != table:
-                    raise BadExport(f"{name} does not match the signed entries: somebody changed it")
+                    raise BadExport(f"{name} does not match the signed entries: it has been modified")
             accepted = _accepted_sources(map(json.loads, file.read("records.jsonl").splitlines()))
             listed = "" if about["format"] == 1 else file.read("declared.csv").decode("utf-8-sig")
             rows = csv.DictReader(listed.splitlines(), delimiter=csv_delimiter(decimal_comma=_has_decimal_comma(about)))

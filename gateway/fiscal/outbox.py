@@ -272,7 +272,7 @@ def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
             yield FiscalOutbox(db)
     except StoreInUse as error:
         raise AgentAlreadyRunning(
-            f"another 'tapmesh fiscal' is using {fiscal_directory}. Exactly one may run, or sales would be sent "
+            f"another 'tapmesh fiscal' is using {fiscal_directory}. Only one may run, or sales would be sent "
             "twice. Stop the other first; nothing was changed"
         ) from error
 

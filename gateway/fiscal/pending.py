@@ -71,7 +71,7 @@ class SalesQueue:
         now_ms, register_ms = clock_ms(), self._ledger.register_ms(self._config.register)
         if chain.in_progress is not None and not (self._sales and _is_in_progress(self._sales[0], chain)):
             self._sales.clear()
-            raise LedgerIncomplete("a partly declared sale is missing from the ledger: let a gateway forward it again")
+            raise LedgerIncomplete("a partly declared sale is missing from the ledger: connect a gateway to resend it")
         if not self._sales:
             return Due(now_ms, register_ms)
         has_intention = chain.intention is not None

@@ -37,7 +37,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 _CONCURRENT_LISTINGS: Final = 16
 _VERSION_RETRY_S: Final = 3600
 _WITHOUT_SYSTEM: Final = (
-    "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company's file, run 'tapmesh "
+    "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company file, run 'tapmesh "
     "fiscal setup' again, then restart the agent"
 )
 
@@ -189,7 +189,7 @@ async def _declare_version(client: api.FiscalClient, outbox: FiscalOutbox, warn:
         try:
             return await declare_version(client, outbox)
         except ApiError:
-            warn("the fiscal API was not told the new software version yet; sales are sent regardless")
+            warn("the software version could not be updated at the fiscal API yet; sales are still sent")
             await trio.sleep(_VERSION_RETRY_S)
 
 

@@ -49,9 +49,9 @@ class RegisterFiscalStatus:
 
     @property
     def line(self) -> str:
-        waits = f", {self.waiting} wait, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
-        left = f", {self.left} for the accountant" if self.left else ""
-        missing = f". {self.missing} of its logs are incomplete: let a gateway forward them" if self.missing else ""
+        waits = f", {self.waiting} pending, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
+        left = f", {self.left} left for the accountant to declare" if self.left else ""
+        missing = f". {self.missing} of its logs are incomplete: connect a gateway" if self.missing else ""
         rejected = f", {len(self.rejected)} REJECTED" if self.rejected else ""
         summary = f"{self.register}: {self.phase}; {self.declared} sales declared{waits}{rejected}{left}{missing}"
         return "\n  ".join([summary, *(receipt.line for receipt in self.rejected[-_REJECTIONS_SHOWN:])])
@@ -87,7 +87,7 @@ def _build_statuses(
                 system=systems[name].id if name in systems else "",
                 phase=_describe_phase(systems[name].chain.phase)
                 if name in systems
-                else "HAS NO SYSTEM: name it, and run setup",
+                else "HAS NO SYSTEM: add it to the company file, and run 'tapmesh fiscal setup'",
                 declared=sum(bool(sale.record) for sale in processed),
                 waiting=len(waiting.sales),
                 oldest_minutes=max(0, ledger.register_ms(name) - first_ms) // _MINUTE_MS if first_ms else 0,

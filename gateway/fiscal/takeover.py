@@ -110,6 +110,6 @@ def _require_known(records: Sequence[RemoteRecord], sent: Mapping[bytes, Process
         if any(known.isdisjoint({record.key, record.record_id}) for record in unknown):
             raise LedgerIncomplete(
                 f"the fiscal API has sales of {register} that are missing from this ledger. Let a gateway forward "
-                "everything first, or some would be sent twice. If a log is lost for good, 'tapmesh fiscal reset' "
+                "everything first, or some would be sent twice. If a log is lost permanently, 'tapmesh fiscal reset' "
                 "stops waiting for it. Nothing was sent"
             )

@@ -42,7 +42,7 @@ async def run(
     port = listeners[0].socket.getsockname()[1]
     key = unit or group
     lines = [
-        f"a fiscal API for trials listens on http://{LOOPBACK}:{port}",
+        f"the mock fiscal API is listening on http://{LOOPBACK}:{port}",
         f"API key of the {'unit' if unit else 'GROUP'}: {key.key}, secret {key.secret}",
         *(f"system {id_}" for id_ in systems),
     ]

@@ -27,8 +27,8 @@ BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 """About six times the size of a receipt with 1,000 lines."""
 _INJECTED: Final = "fault injected by the trial server"
 _COMMAND_HELP: Final = {
-    "always TROUBLE": "injects the fault into every request, until you type well",
-    "refuse-containing TEXT": "answers 400 to every record whose body contains TEXT, until you type well",
+    "always TROUBLE": "injects the fault into every request, until you type 'well'",
+    "refuse-containing TEXT": "answers 400 to every record whose body contains TEXT, until you type 'well'",
     "reject-containing TEXT": "stores every such record as REJECTED instead, and answers 200",
     "well": "stops injecting faults",
     "mode MODE [SYSTEM]": "sets the mode of one or all systems; unless it is OPERATIVE, records get 405",

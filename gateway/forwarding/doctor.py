@@ -43,7 +43,7 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
             Diagnosis(
                 _NAME,
                 Severity.BAD,
-                f"{names}: the library for PostgreSQL is missing",
+                f"{names}: the PostgreSQL driver is not installed",
                 "pip install 'tapmesh[postgres]'",
             )
         ]

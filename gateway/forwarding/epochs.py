@@ -28,8 +28,8 @@ OVERDUE_S: Final = 60.0
 """The time that another service may lag behind this one before the operator is warned."""
 _VERIFICATIONS_PER_ROUND_MAX: Final = 64
 _LOSS_IGNORED: Final = (
-    "the settlement service has lost entries that it acknowledged, and is too old to announce that. Bars count them "
-    "as settled: upgrade the settlement service"
+    "the settlement service has lost entries that it acknowledged, and its version is too old to report that. "
+    "Bars still show them as settled: upgrade the settlement service"
 )
 
 

@@ -61,8 +61,8 @@ class UpstreamStatus:
     """The last error message; empty while the upstream is reachable."""
 
     def __str__(self) -> str:
-        refused = f", {len(self.refused)} refused" if self.refused else ""
-        return f"{self.upstream} {'reached' if self.reached else 'not reached'}, {self.remaining} to go{refused}"
+        refused = f", {len(self.refused)} rejected" if self.refused else ""
+        return f"{self.upstream} {'connected' if self.reached else 'not connected'}, {self.remaining} pending{refused}"
 
 
 class UpstreamManager:

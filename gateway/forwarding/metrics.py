@@ -44,7 +44,9 @@ BACKLOG_AGE: Final = Metric(
 FORWARDED: Final = Metric(
     "tapmesh_forwarded_total", "Entries or events delivered, including repeats.", _LABELS, MetricType.COUNTER
 )
-DEAD_LETTERS: Final = Metric("tapmesh_dead_letters", "Taps and sales that a backend rejects or fails on.", _LABELS)
+DEAD_LETTERS: Final = Metric(
+    "tapmesh_dead_letters", "Taps and sales that a backend has rejected or failed to store.", _LABELS
+)
 REFUSED_LOGS: Final = Metric("tapmesh_refused_logs", "Logs that a settlement service refuses.", _LABELS)
 
 

@@ -32,17 +32,18 @@ class UpstreamReporter:
         """Emit one notice. JSON always names the upstream; text does so if there are several."""
         match notice:
             case sender.Forwarded(sent, stored, remaining):
-                text = f"forwarded {sent} entries, {stored} of them new upstream; {remaining} to go"
+                text = f"forwarded {sent} entries ({stored} new); {remaining} pending"
                 self._emit(address, "forwarded", text, sent=sent, stored=stored, remaining=remaining)
             case sender.LogRefused(log_id, reason):
-                text = f"the service refuses log {log_id.hex()}: {reason}. It stays on this device; other logs continue"
+                text = f"upstream rejected log {log_id.hex()}: {reason}. It is kept here; other logs are unaffected"
                 self._emit(address, "refused", text, log=log_id.hex(), reason=reason)
             case sender.ServiceUnreachable(text):
                 self._emit(address, "unreachable", text, text=text)
             case sender.ServiceConnected(epoch):
-                self._emit(address, "reached", "the settlement service answers", epoch=epoch.hex())
+                self._emit(address, "reached", "connected to the settlement service", epoch=epoch.hex())
             case sender.ResendFinished(resent, changed):
-                self._emit(address, "resent", f"resent {resent}, changed {changed}", resent=resent, changed=changed)
+                text = f"resend finished: {resent} entries sent, {changed} new"
+                self._emit(address, "resent", text, resent=resent, changed=changed)
             case sender.CheckResponsesPublished(answers):
                 self._emit(address, "checks", f"published {answers} online check responses", answers=answers)
             case sender.FiscalAcksPublished(marks):
@@ -58,25 +59,26 @@ class UpstreamReporter:
             case notices.BackendUnavailable(text):
                 self._emit(address, "unreachable", text, text=text)
             case notices.BackendRecovered():
-                self._emit(address, "recovered", "the backend responds again")
+                self._emit(address, "recovered", "reconnected to the backend")
             case notices.BackendRolledBack(remaining):
-                text = f"the database may have lost rows that it acknowledged; resending, {remaining} to go"
+                text = f"the database may have lost rows that it acknowledged; resending, {remaining} pending"
                 self._emit(address, "rolled_back", text, remaining=remaining)
             case notices.BackendBackfilling(remaining):
-                text = f"resending once, to add the venue's id to earlier rows; {remaining} to go"
+                text = f"resending once, to add the venue's id to earlier rows; {remaining} pending"
                 self._emit(address, "backfilling", text, remaining=remaining)
             case notices.BackendWarning(text):
                 self._emit(address, "warning", f"WARNING: {text}", text=text)
             case notices.TapsDelivered(taps, remaining):
-                self._emit(address, "told", f"delivered {taps} taps; {remaining} to go", taps=taps, remaining=remaining)
+                text = f"delivered {taps} taps; {remaining} pending"
+                self._emit(address, "told", text, taps=taps, remaining=remaining)
             case notices.SalesDelivered(sales, remaining):
-                text = f"delivered {sales} sales; {remaining} to go"
+                text = f"delivered {sales} sales; {remaining} pending"
                 self._emit(address, "told", text, taps=0, sales=sales, remaining=remaining)
             case notices.SaleRefused(sale, reason):
-                text = f"{reason}. Sale {sale.sale} is retried while others continue: 'tapmesh gateway dead-letters'"
+                text = f"{reason}. Sale {sale.sale} will be retried: see 'tapmesh gateway dead-letters'"
                 self._emit(address, "refused", text, sale=sale.sale, reason=reason)
             case notices.TapRefused(event, reason):
-                text = f"{reason}. Tap {event.tap} is retried while others continue: 'tapmesh gateway dead-letters'"
+                text = f"{reason}. Tap {event.tap} will be retried: see 'tapmesh gateway dead-letters'"
                 self._emit(address, "refused", text, log=event.log, tap=event.tap, reason=reason)
 
     def _emit(self, address: AnyAddress, event: str, text: str, /, **fields: Json) -> None:
@@ -95,10 +97,10 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     sent = sum(counts.sent for counts in counters)
     sent += sum(backend.delivered_count for backend in upstreams.workers)
     stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
-    state = "reached" if reached else "not reached"
+    state = "connected" if reached else "not connected"
     text = (
-        f"upstream {state}; {entries} entries held, {remaining} to forward, {sent} sent, {stored} of "
-        f"them new, {published} receipts published, {len(refused)} {'logs ' if counters else ''}refused"
+        f"upstream {state}; {entries} entries stored, {remaining} pending, {sent} sent ({stored} new), "
+        f"{published} acknowledgements published, {len(refused)} {'logs ' if counters else ''}rejected"
     )
     program.emit(
         "status",

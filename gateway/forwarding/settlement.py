@@ -71,7 +71,7 @@ class DeviceLogs:
         chunk = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
         if chunk is None:
             raise StorageError(
-                f"log {target.log_id.hex()} lacks seq {first_seq}, although this device's index lists it. Nothing "
+                f"log {target.log_id.hex()} is missing entry {first_seq}, although it is in the index. Nothing "
                 f"upstream is affected; check this device's disk"
             )
         return OfferedBatch(target.log_id, chunk.count, chunk.blob)

@@ -46,7 +46,7 @@ _VERDICT_LABELS: Final = {
     type=click.FloatRange(min=0),
     default=5.0,
     show_default=True,
-    help="Seconds during which no sale may arrive while the cable is out. Increase for a slow connection.",
+    help="Seconds to wait to confirm that the register is offline. Increase for a slow connection.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print steps as JSON Lines, and read one reply line for each.")
 def selftest(
@@ -96,7 +96,7 @@ def selftest(
         except KeyboardInterrupt:
             next_test = first + len(results)
             raise LocalError(
-                f"stopped, and there is nothing to undo here: reconnect network and power. To resume: tapmesh selftest "
+                f"the test was stopped. Reconnect the register's network and power. To resume: tapmesh selftest "
                 f"--dir {directory} --from {next_test}"
             ) from None
     outcomes = {result.outcome for result in results.values()}

@@ -104,13 +104,13 @@ def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTe
         ]
         if not registers:
             raise LocalError(
-                f"{name or 'no register'} was{' never' if name else ''} heard of here: no test was started. Start the "
-                f"register, a gateway and this service, and see that they are linked ('tapmesh status')"
+                f"{name or 'no register'} has{' never' if name else ''} synced: no test was started. Start the "
+                f"register, a gateway and this service, and check that they are connected ('tapmesh status')"
             )
         config, prices = ledger.document(), ledger.catalogue()
         if config is None or prices is None or not prices.at(registers[0].name).products:
             raise NotPrepared(
-                f"no price list for {registers[0].name} has arrived here",
+                f"no price list for {registers[0].name} has been received",
                 *_price_commands(),
                 *_delivery_commands(registers[0].name, "Lemonade"),
             )
@@ -123,7 +123,7 @@ def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTe
         wanted = prices.at(registers[0].name).products[0].name
         again = any(shelf.product == wanted for shelf in take_snapshot(ledger, registers[0]).shelves)
         raise NotPrepared(
-            f"{registers[0].name} has nothing in stock that could be sold twice",
+            f"{registers[0].name} has no stock, which test 3 needs",
             *_delivery_commands(registers[0].name, wanted, again=again),
         )
 

@@ -62,16 +62,16 @@ class OperatorAction:
                 return f"Sell 1 {self.product}, paid {METHOD_PHRASES[self.method]}."
             case OperatorActionKind.TOP_UP:
                 # A real event declines wristbands that were used at another one.
-                return "At a till, top up a test wristband that no guest will get: type 'topup 20' and present it."
+                return "At a till, top up a test wristband: type 'topup 20', then tap the wristband."
             case OperatorActionKind.SHOW_RECEIPT:
                 return "Show the receipt on the register: type 'receipt'."
             case OperatorActionKind.CABLE_OUT:
-                return "Pull the register's network cable. If it has Wi-Fi, switch that off."
+                return "Unplug the register's network cable. If it has Wi-Fi, switch that off."
             case OperatorActionKind.CABLE_IN:
-                return "Put the network cable in, or switch Wi-Fi on."
+                return "Plug in the network cable, or switch Wi-Fi on."
             case OperatorActionKind.POWER_CUT:
                 return (
-                    "Pull the power plug of the register's board, and put it back in. Wait for READY. If it asks about "
+                    "Unplug the register's power, then plug it back in. Wait for READY. If it asks about "
                     "the last sale, answer that first."
                 )
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from gateway.selftest.prompts import METHOD_PHRASES, SKIP, OperatorAction, OperatorActionKind, OperatorPrompts
+from gateway.selftest.prompts import METHOD_PHRASES, OperatorAction, OperatorActionKind, OperatorPrompts
 from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.accounting.stock import ProductStock
@@ -81,8 +81,8 @@ class SelftestRunner:
         while not self.snapshot().sales_after(before.last_receipt):
             if self.operator.wait_for_skip(POLL_S):
                 raise NoSales(
-                    f"no sales from {self.register} arrive, though its cable is in: no test was started, and the "
-                    "sales are safe on the register. Check the links with 'tapmesh status' at the register and at "
+                    f"no sales are arriving from {self.register}: no test was started, and the "
+                    "sales are safe on the register. Check the connection with 'tapmesh status' at the register and at "
                     "the gateway"
                 )
 
@@ -106,20 +106,20 @@ class SelftestRunner:
         )
         before = self._perform_offline(steps)
         sold = self._await_sales(before, [PaymentMethod.CASH])
-        return f"{self._format_total(sold)} was paid without a connection, with a receipt, and is in the ledger once"
+        return f"{self._format_total(sold)} was paid offline with a receipt, and is in the ledger exactly once"
 
     def several_sales(self) -> str:
         top_up = [OperatorAction(OperatorActionKind.TOP_UP)] if PaymentMethod.WRISTBAND in self.methods else []
         methods = [method for method in METHOD_PHRASES if method in self.methods]
         before = self._perform_offline([*top_up, _OUT, *map(self._sell, methods)])
         sold = self._await_sales(before, methods)
-        return f"{len(sold)} sales without a connection, {self._format_total(sold)}, are in the ledger once each"
+        return f"{len(sold)} offline sales ({self._format_total(sold)}) are each in the ledger exactly once"
 
     def last_unit(self) -> str:
         before = self.snapshot()
         shelf = best_stocked(before)
         if shelf is None:
-            raise _TestNotDone(f"{self.register} has no stock left that could be sold twice: record a delivery")
+            raise _TestNotDone(f"{self.register} has no stock left for this test: record a delivery")
         self._perform_offline([_OUT, OperatorAction(OperatorActionKind.SELL, shelf.product)])
         with self._order(shelf) as order:
             self._await_sales(before, [PaymentMethod.CASH])
@@ -145,13 +145,13 @@ class SelftestRunner:
         sold = self._await_sales(before, 3 * [PaymentMethod.CASH])
         first, last = sold[0].log_id, sold[-1].log_id
         if first == last:  # each start of a device begins new logs
-            raise _TestNotDone(f"{self.register} did not restart between its sales: they are in the same log")
+            raise _TestNotDone(f"{self.register} did not restart between the sales")
         if first in self.snapshot().closed:
             raise _TestNotDone(f"{self.register} was shut down cleanly, which does not test a power cut")
         queued = [sale for sale in sold if sale.log_id == first]
         return (
             f"{self._format_total(queued)} was stored only on {self.register} when its power failed, and is in the "
-            "ledger once"
+            "ledger exactly once"
         )
 
     def _sell(self, method: PaymentMethod = PaymentMethod.CASH) -> OperatorAction:
@@ -164,15 +164,15 @@ class SelftestRunner:
         """Have the operator perform `actions`, and verify that no sale arrives. Return the earlier snapshot."""
         before = self.snapshot()
         if not self.operator.confirm(actions):
-            raise _TestNotDone(f"somebody typed {SKIP}")
-        self.operator.inform("silence", f"Leave the cable out: nothing may arrive for {self.silence_s:g} seconds.")
+            raise _TestNotDone("the test was skipped")
+        self.operator.inform("silence", f"Stay disconnected for {self.silence_s:g} seconds: no sale should arrive.")
         deadline = time.monotonic() + self.silence_s
         while not (early := self.snapshot().sales_after(before.last_receipt)):
             if time.monotonic() >= deadline:
                 return before
             time.sleep(POLL_S)
         raise _TestNotDone(
-            f"receipt {early[0].sale.number} arrived while the cable should have been out: {self.register} has "
+            f"receipt {early[0].sale.number} arrived while the register should have been offline: {self.register} has "
             "another connection. Disconnect that too"
         )
 
@@ -193,8 +193,8 @@ class SelftestRunner:
             missing = methods.count(method) - sum(sale.is_paid_by(method) for sale in sold)
             if missing > 0:
                 yield (
-                    f"{missing} paid {METHOD_PHRASES[method]} did not arrive. If {self.register} shows the receipt, "
-                    "it has the only copy: do not reset the register"
+                    f"{missing} of the sales paid {METHOD_PHRASES[method]} did not arrive. If {self.register} shows "
+                    "the receipt, it has the only copy: do not reset the register"
                 )
 
     @contextmanager
@@ -215,8 +215,8 @@ def best_stocked(snapshot: RegisterSnapshot) -> ProductStock | None:
 
 
 TESTS: Final[dict[int, tuple[str, Callable[[SelftestRunner], str]]]] = {
-    1: ("the connection is pulled while somebody pays", SelftestRunner.pulled_while_paying),
+    1: ("the connection is lost during a payment", SelftestRunner.pulled_while_paying),
     2: ("several sales without a connection", SelftestRunner.several_sales),
-    3: ("the last one is sold at the bar and online", SelftestRunner.last_unit),
-    4: ("the power fails while sales are on the register alone", SelftestRunner.power_cut),
+    3: ("the last unit is sold at the bar and online", SelftestRunner.last_unit),
+    4: ("the power fails before sales have synced", SelftestRunner.power_cut),
 }

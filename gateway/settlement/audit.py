@@ -60,7 +60,7 @@ def audit_ledger(original: VenueLedger) -> AuditResult:
             ledger_report(ledger) | {"posted": ledger.posted_by_device()} for ledger in (original, rebuilt)
         )
         differences += [
-            f"{name}: the ledger says {before[name]}, its entries say {after[name]}"
+            f"{name}: stored as {before[name]}, but recomputed as {after[name]}"
             for name in before
             if name not in {"epoch", "verified"} and before[name] != after[name]
         ]

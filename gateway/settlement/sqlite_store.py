@@ -274,7 +274,7 @@ class SqliteLedger(VenueLedger):
             has_current_schema = database.schema_version(self._db) == database.SCHEMA_VERSION
         except (apsw.Error, PeerError, StorageError) as error:
             database.close(self._db)
-            raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error
+            raise StorageError(f"{path} cannot be read ({error}); nothing was changed") from error
         if not read_only and (self.needs_rebuild or not has_current_schema):
             self.book_anew(progress)
 

@@ -20,8 +20,8 @@ from mesh.shell.net.network import Endpoint
 _JSON_PREFIX: Final = "json+"
 _SALES_KEY_SUFFIX: Final = "#sales"
 ADDRESS_FORMS: Final = (
-    "https://HOST:PORT is a settlement service, json+https://HOST/PATH a backend that is sent JSON, and "
-    "postgresql://USER@HOST/DATABASE a table. A backend also receives itemised sales if its address begins with sales+"
+    "https://HOST:PORT is a settlement service, json+https://HOST/PATH a webhook, and "
+    "postgresql://USER@HOST/DATABASE a database. To send a backend itemised sales too, prefix it with sales+"
 )
 
 
@@ -111,8 +111,8 @@ def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     for address in addresses:
         if isinstance(address, WebAddress) and first_seen.setdefault(address.key, address.auth) != address.auth:
             raise BadUpstream(
-                f"{address} is listed twice with different credentials, and both would share one cursor. Remove one, "
-                "or give them different queries"
+                f"{address} is listed twice with different credentials, so delivery cannot be tracked separately. "
+                "Remove one, or give them different query strings"
             )
     return addresses
 

@@ -155,7 +155,7 @@ class HttpClient:
         if isinstance(error, httpx2.ProxyError):
             is_unauthorised = str(error).startswith(("401", "407"))
             remedy = "check its user name and password" if is_unauthorised else _proxy_remedy(self._server)
-            reason = f"{self._proxy} answers {str(error).strip()[:80]!r}; {remedy}"
+            reason = f"{self._proxy} returned {str(error).strip()[:80]!r}; {remedy}"
         elif self._proxy is not None and not (exchange.has_tunnel or exchange.is_sent):
             reason, tls_error = f"{self._proxy} is unavailable: {reason}", None
         elif self._proxy is not None:

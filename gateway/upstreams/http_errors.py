@@ -38,7 +38,7 @@ class RequestFailed(PeerError):
     def describe(self, server: str) -> str:
         """Return a sentence with the server's name as its subject."""
         if self.timed_out:
-            return f"{server} does not answer in time" + ("" if self.reason == TIMED_OUT else f" ({self.reason})")
+            return f"{server} did not respond in time" + ("" if self.reason == TIMED_OUT else f" ({self.reason})")
         return f"{server} cannot be reached: {self.reason}"
 
 
@@ -81,7 +81,7 @@ def describe_cause(cause: BaseException) -> str:
 
 
 def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
-    problem = f"its certificate is not accepted here ({error.verify_message})"
+    problem = f"its certificate is not trusted ({error.verify_message})"
     if error.verify_code == _NOT_YET_VALID:
         return f"{problem}; check this device's clock"
     if error.verify_code in _UNKNOWN_AUTHORITY:

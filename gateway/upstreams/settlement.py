@@ -146,7 +146,7 @@ class SettlementClient:
         response = await self._exchange("POST", "/v1/succession", settlement_api.encode_succession_request(request))
         if response.status == HTTPStatus.NOT_FOUND:
             raise settlement_api.SuccessionRefused(
-                f"the ledger at {self.address} was restored, and its service is too old to announce that. Sales are "
+                f"the ledger at {self.address} was restored, and its version is too old to report that. Sales are "
                 f"posted, but offline limits may not renew: upgrade the settlement service"
             )
         try:
@@ -181,12 +181,12 @@ class SettlementClient:
             if isinstance(error.tls_error, ssl.SSLCertVerificationError):
                 raise HandshakeRefused(
                     f"the certificate of the server at {self.address} was not issued by this venue "
-                    f"({error.tls_error.verify_message}), so it was sent nothing. Check the address; a proxy or load "
+                    f"({error.tls_error.verify_message}), so nothing was sent. Check the address; a proxy or load "
                     "balancer must pass TLS through unchanged"
                 ) from error
             raise UpstreamUnavailable(
-                f"the settlement service at {self.address} cannot be reached: {error}. Every sale stays here and on "
-                "the readers; forwarding resumes automatically"
+                f"the settlement service at {self.address} cannot be reached: {error}. Sales stay queued; "
+                "forwarding resumes automatically"
             ) from error
         if pause_s := retry_after_s(response, time.time()):
             self._paused_until = trio.current_time() + pause_s
@@ -202,7 +202,9 @@ class SettlementClient:
             message = str(body_json["error"]) if isinstance(body_json, dict) and "error" in body_json else ""
         except ValueError:
             message = ""
-        raise UpstreamRefused(f"{self.address} refused with status {response.status}: {message or 'no reason given'}")
+        raise UpstreamRefused(
+            f"{self.address} rejected the request with status {response.status}: {message or 'no reason given'}"
+        )
 
     def _check_server(self, der: bytes) -> None:
         """Raise `PeerError` unless the certificate belongs to an unrevoked settlement service of this venue."""
@@ -216,6 +218,6 @@ class SettlementClient:
             self.peer, self._peer_der = peer, der
         if self._is_revoked(self.peer.serial):
             raise NotSettlementService(
-                f"the settlement service at {self.address}, {self.peer.name!r}, was revoked by the venue's authority: "
-                "forwarding to it has stopped. Every sale stays here; choose another service with --upstream"
+                f"the settlement service at {self.address}, {self.peer.name!r}, was revoked, so forwarding to it "
+                "has stopped. Sales stay queued; choose another service with --upstream"
             )

@@ -123,6 +123,6 @@ def test_database_of_another_program_is_refused_and_keeps_every_byte(tmp_path: P
     database.execute("CREATE TABLE photos (name TEXT)")
     database.close()
     before = path.read_bytes()
-    with pytest.raises(LedgerDamaged, match="left as it is"):
+    with pytest.raises(LedgerDamaged, match="nothing was changed"):
         SqliteLedger(path, workload().venue.root)
     assert path.read_bytes() == before

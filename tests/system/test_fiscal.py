@@ -125,7 +125,7 @@ def test_agent_resumes_after_a_kill_at_any_step(shared: World) -> None:
 def test_second_agent_is_refused(shared: World) -> None:
     with shared.agent() as agent:
         agent.until("ready")
-        assert "Exactly one may" in shared.does("run", "--dir", shared.settlement, fails=True)
+        assert "Only one may" in shared.does("run", "--dir", shared.settlement, fails=True)
 
 
 @pytest.mark.full

@@ -167,7 +167,7 @@ async def test_resend_after_a_kill_during_upload_posts_once(
             await send_all(client, runs[:20], 4)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(trio.to_thread.run_sync, service.kill)
-                with pytest.raises(UpstreamUnavailable, match="stays here"):
+                with pytest.raises(UpstreamUnavailable, match="stay queued"):
                     await send_for_ever(client, runs)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
@@ -467,7 +467,7 @@ def test_gateways_resend_entries_newer_than_a_restored_backup(world: World) -> N
 def test_gateway_reports_an_unreachable_service_and_keeps_running(world: World) -> None:
     with gateway(world, "gateway", "https://127.0.0.1:9") as one:
         one.until("ready")
-        assert "stays here" in one.until("unreachable")["text"]
+        assert "stay queued" in one.until("unreachable")["text"]
         assert one.request("status", "status")["reached"] is False
         one.quit()
 

@@ -191,7 +191,9 @@ class LedgerIngest:
         if self.enforces_quotas and len(log.heads) >= branches_allowed(new, len(log.heads), missing):
             if is_lowest:
                 self._store_fork_proof(log, new)
-            raise TooManyBranches(f"it forked more than {BRANCHES_PER_LOG_MAX - 1} times; this branch was not stored")
+            raise TooManyBranches(
+                f"the log forked more than {BRANCHES_PER_LOG_MAX - 1} times; this branch was not stored"
+            )
         fork_point = Position(new.first_seq - 1, new.prev)
         chain = self._logs.chain(log, fork_point, 0)
         entries = [decode_entry(data) for _, data in chain]

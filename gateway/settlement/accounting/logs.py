@@ -267,7 +267,7 @@ class LedgerLogs:
 
 def _missing_entry_error(entry_id: bytes) -> LedgerDamaged:
     return LedgerDamaged(
-        f"the ledger lacks entry {entry_id.hex()}, the predecessor of a stored entry: restore a backup"
+        f"the ledger is missing entry {entry_id.hex()}, the predecessor of a stored entry: restore a backup"
     )
 
 

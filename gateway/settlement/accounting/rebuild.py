@@ -55,7 +55,7 @@ def replay_entries(
     entries = logs.count_entries()
     if entries:
         progress(
-            f"this ledger was posted by an earlier version: rebuilding it once from its {entries:,} entries. Gateways "
+            f"this ledger was written by an earlier version: rebuilding it once from its {entries:,} entries. Gateways "
             f"keep their entries meanwhile. An interrupted rebuild is repeated at the next start"
         )
     quarantined = {log.number: _quarantined_entries(rows, log) for log in logs.by_id.values()}

@@ -128,13 +128,13 @@ class LedgerStock:
             requested = (request.bar, request.product, request.quantity)
             if existing.product and (existing.bar, existing.name, existing.quantity) != requested:
                 raise OrderIdReused(
-                    f"order {request.order} was for {existing.quantity} {existing.name} at {existing.bar}"
+                    f"order {request.order} already exists, for {existing.quantity} {existing.name} at {existing.bar}"
                 )
             return existing
         key = folded_name(request.bar), self._product_number(request.product)
         delivered = self._logs.stock.delivered()
         if key not in delivered:
-            raise InvalidShopOrder(f"no {request.product} was ever delivered to a bar {request.bar!r}")
+            raise InvalidShopOrder(f"no delivery of {request.product} to {request.bar!r} is recorded")
         level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key, self._rows.taken)))
         state = ShopOrderState.TAKEN if level.left >= request.quantity else ShopOrderState.REFUSED
         remaining = level.left - request.quantity if state is ShopOrderState.TAKEN else level.left

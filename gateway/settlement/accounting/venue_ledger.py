@@ -122,7 +122,7 @@ class VenueLedger:
         with self._rows.transaction():
             replay_entries(self._rows, self._logs, self._ingest, self._accounts, progress)
             if count := len(self._ingest.dirty):
-                progress(f"all entries are read; recomputing {count:,} wristbands with irregular histories")
+                progress(f"all entries read; recomputing {count:,} wristbands with irregular histories")
             self._accounts.recompute_dirty()
             self._rows.keep(current_rules_row(self._logs))
         self.is_up_to_date = True

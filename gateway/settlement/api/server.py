@@ -46,7 +46,7 @@ def require_settlement(identity: Identity) -> None:
         roles = ", ".join(sorted(role.value for role in certificate.roles)) or "none"
         raise WrongRole(
             f"{certificate.name!r} is not enrolled as settlement (its roles: {roles}), so devices would reject its "
-            f"acknowledgements. Nothing was started: enrol a device with --role settlement and give its directory"
+            f"acknowledgements. Nothing was started: enrol a device with --role settlement and use its directory"
         )
 
 

@@ -288,10 +288,7 @@ def _parse_since(request: Request) -> int | None:
 
 
 def revoked_message(peer: DeviceCertificate) -> str:
-    return (
-        f"{peer.name!r} was revoked by the venue's authority, so its requests are refused. Any other device may "
-        f"forward the entries that it carries"
-    )
+    return f"{peer.name!r} was revoked, so its requests are rejected. Another device can forward its entries"
 
 
 def _summarise_upload(sender: str, results: Sequence[api.BatchResult], commit_s: float) -> UploadSummary:

@@ -153,7 +153,9 @@ class Session(InterruptibleConnection):
                 return await trio.to_thread.run_sync(work, abandon_on_cancel=True)
         except trio.TooSlowError:
             self.close()
-            raise LedgerUnavailable(f"{self.database} does not answer, or waits for a synchronous standby") from None
+            raise LedgerUnavailable(
+                f"{self.database} is not responding, or is waiting for a synchronous standby"
+            ) from None
         except trio.Cancelled:
             self.close()
             raise

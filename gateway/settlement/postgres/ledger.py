@@ -43,6 +43,6 @@ def require_known_rules(rows: PostgresRows, database: VenueDatabase) -> None:
     """Refuse newer posting rules. An old standby and an upgraded one would rebuild the ledger at every takeover."""
     if any(rules.number > POSTING_RULES_VERSION for rules in rows.held(RulesRow)):
         raise LocalError(
-            f"a newer version of tapmesh has posted the ledger in {database}. Nothing was changed: upgrade "
+            f"a newer version of tapmesh has written to the ledger in {database}. Nothing was changed: upgrade "
             f"tapmesh on this machine"
         )

@@ -33,10 +33,12 @@ def has_ledger(session: Session) -> bool:
     where = f"the schema {database.schema} of {database}"
     stores = session.execute("SELECT version, venue_id FROM {schema}.store") if "store" in tables else []
     if len(stores) != 1:
-        raise LedgerDamaged(f"{where} is not a complete ledger; it was left as it is")
+        raise LedgerDamaged(f"{where} is not a complete ledger; nothing was changed")
     ((version, venue_id),) = stores
     if version != SCHEMA_VERSION:
-        raise LedgerDamaged(f"{where} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
+        raise LedgerDamaged(
+            f"{where} has version {version}, but this program reads {SCHEMA_VERSION}; nothing was changed"
+        )
     if venue_id != database.venue_id:
         raise WrongVenue(f"{where} is the ledger of another venue; nothing was changed. Use another database")
     return True

@@ -124,8 +124,8 @@ class WriterSession(Session):
             if isinstance(error, TapmeshError) or not isinstance(error, Exception):
                 raise
             raise StorageError(
-                f"the ledger could not be written ({error!r}). Nothing was acknowledged, and the gateways still hold "
-                f"every sale: start the service again, and report this error"
+                f"the ledger could not be written ({error!r}). Nothing was acknowledged, and the gateways still have "
+                "every sale: start the service again, and report this error"
             ) from error
         finally:
             self._is_in_transaction = False

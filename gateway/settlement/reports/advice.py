@@ -3,6 +3,6 @@
 from typing import Final
 
 REBUILD_NEEDED: Final = (
-    "this ledger was posted by an earlier version of tapmesh under different rules. No entries are lost: start the "
-    "settlement service once to rebuild it"
+    "this ledger was written by an earlier version of tapmesh with different posting rules. No entries are lost: "
+    "start the settlement service once to rebuild it"
 )

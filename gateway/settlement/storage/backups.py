@@ -133,7 +133,7 @@ def new_backup_file(path: Path) -> Iterator[Path]:
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; there is no backup") from error
     except (OSError, apsw.Error) as error:
-        cause = "no space is left" if isinstance(error, apsw.FullError) else error
+        cause = "the disk is full" if isinstance(error, apsw.FullError) else error
         raise StorageError(
             f"no backup was written to {path} ({cause}). The ledger is unchanged: check the free space on both disks, "
             f"and try again"

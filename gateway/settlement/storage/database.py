@@ -151,8 +151,8 @@ def transaction(db: apsw.Connection) -> Iterator[None]:
         else:
             cause, remedy = repr(error), "start the service again, and report this error"
         raise StorageError(
-            f"the ledger could not be written ({cause}). Nothing was acknowledged, and the gateways still hold every "
-            f"sale: {remedy}"
+            f"the ledger could not be written ({cause}). Nothing was acknowledged, and the gateways still have "
+            f"every sale: {remedy}"
         ) from error
 
 
@@ -214,7 +214,7 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except (apsw.CorruptError, apsw.NotADBError) as error:
-        raise LedgerDamaged(f"{path} cannot be opened as a ledger ({error}); it was left as it is") from error
+        raise LedgerDamaged(f"{path} cannot be opened as a ledger ({error}); nothing was changed") from error
     except apsw.Error as error:
         raise StorageError(
             f"{path} cannot be opened ({error}). This does not indicate damage: all acknowledgements remain valid. "
@@ -255,8 +255,10 @@ def _check_identity(db: apsw.Connection, path: Path, venue_id: bytes) -> None:
     application = db.execute("PRAGMA application_id").fetchall()
     version = schema_version(db)
     if application != [(APPLICATION_ID,)]:
-        raise LedgerDamaged(f"{path} is not a ledger of this program; it was left as it is")
+        raise LedgerDamaged(f"{path} is not a tapmesh ledger; nothing was changed")
     if version not in READ_VERSIONS:
-        raise LedgerDamaged(f"{path} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
+        raise LedgerDamaged(
+            f"{path} has version {version}, but this program reads {SCHEMA_VERSION}; nothing was changed"
+        )
     if db.execute("SELECT venue_id FROM store").fetchall() != [(venue_id,)]:
         raise WrongVenue(f"{path} is the ledger of another venue; nothing was changed. Use another directory")

@@ -103,7 +103,7 @@ async def test_bad_file_is_named_and_nothing_is_sent(tmp_path, option, text, mod
     assert message in response.message and "/file" in response.message and "hunter2" not in response.message
 
 
-@pytest.mark.parametrize(("user", "advice"), [("ana:hunter2@", "Check the credentials"), ("", "asks for credentials")])
+@pytest.mark.parametrize(("user", "advice"), [("ana:hunter2@", "Check the credentials"), ("", "requires credentials")])
 async def test_401_is_explained_without_the_credentials(tmp_path, user, advice):
     def refuse(request):
         quoted = f"no: {request.headers.get('authorization')} {user[4:-1]}".encode()

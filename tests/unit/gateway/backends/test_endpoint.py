@@ -103,7 +103,7 @@ async def test_rejected_sale_is_a_dead_letter_and_blocks_nothing(tmp_path, statu
         assert (len(receiver.receipts), len(receiver.stored_taps)) == (9, 2)
         assert (await endpoint.dead_letter_ids(), await endpoint.undelivered()) == ([refused], 1)
         (letter,) = read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)
-        assert str(letter).startswith(f"sale {refused}: ") and f"answers {status}" in letter.reason
+        assert str(letter).startswith(f"sale {refused}: ") and f"returned {status}" in letter.reason
         receiver.rule, endpoint.workers[1]._dead_letters.due_s = lambda receipts: 204, 0
         await run(1)
         assert (len(receiver.receipts), await endpoint.undelivered()) == (10, 0)
@@ -118,7 +118,7 @@ async def test_receiver_that_rejects_all_sales_still_gets_taps_and_is_reported(t
             [],
             10,
         )
-        assert "answers 422" in endpoint.last_error
+        assert "returned 422" in endpoint.last_error
 
 
 async def test_outage_is_reported_once(tmp_path):

@@ -64,7 +64,7 @@ async def test_certificate_that_is_not_accepted_is_explained(tmp_path, monkeypat
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     response = await deliver(certificate, tmp_path)
     assert response.kind is DeliveryStatus.DISCONNECTED
-    assert "its certificate is not accepted here" in response.message and message in response.message
+    assert "its certificate is not trusted" in response.message and message in response.message
 
 
 @pytest.mark.parametrize(

@@ -173,7 +173,7 @@ async def test_no_tap_is_lost_when_the_backend_rejects_everything(tmp_path):
 
 @pytest.mark.parametrize(
     ("status", "message"),
-    [(302, "https://elsewhere.example"), (401, "tapmesh gateway secret"), (410, "the endpoint is gone")],
+    [(302, "https://elsewhere.example"), (401, "tapmesh gateway secret"), (410, "no longer exists")],
 )
 async def test_misconfiguration_is_reported_once_and_retried(tmp_path, status, message):
     headers = {"location": "https://elsewhere.example", "date": formatdate(NOW_S, usegmt=True)}

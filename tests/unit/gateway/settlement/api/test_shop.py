@@ -56,7 +56,7 @@ async def test_request_needs_a_valid_secret(shop, authorization, status):
         ("PUT", ORDER, {**BEER, "number": True}, 400, "must be JSON like"),
         ("PUT", ORDER, {**BEER, "colour": "red"}, 400, "must be JSON like"),
         ("PUT", ORDER, {**BEER, "product": "Wine"}, 400, "'Wine' is not on the price list. The stock is unchanged"),
-        ("PUT", ORDER, {**BEER, "bar": "Bar Z"}, 400, "no Beer was ever delivered to a bar 'Bar Z'"),
+        ("PUT", ORDER, {**BEER, "bar": "Bar Z"}, 400, "no delivery of Beer to 'Bar Z' is recorded"),
         ("PUT", ORDER, {**BEER, "number": 4}, 409, "only 3 Beer were left at Bar A"),
     ],
 )
