@@ -27,6 +27,7 @@ from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
+from mesh.commands.table import join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
@@ -55,7 +56,7 @@ _JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON instead
 
 @click.group()
 def settlement() -> None:
-    """Run and inspect the service that posts each tap once and acknowledges it."""
+    """Run the settlement service, which keeps the ledger, and show its reports."""
 
 
 @settlement.command()
@@ -102,14 +103,14 @@ def run(
     def on_upload(upload: UploadSummary) -> None:
         output.emit(
             "batch",
-            f"{upload.sender}: {upload.stored} new entries, {upload.known} known",
+            f"{upload.sender}: {upload.stored} new entries, {upload.known} already stored",
             sender=upload.sender,
             stored=upload.stored,
             known=upload.known,
             set_aside=upload.set_aside,
         )
         for message in upload.refused:
-            output.emit("refused", f"refused: {message}", text=message)
+            output.emit("refused", f"rejected: {message}", text=message)
 
     def note(text: str) -> None:
         output.emit("note", text, text=text)
@@ -152,7 +153,7 @@ def run(
 @_DIRECTORY
 @_JSON
 def show(directory: Path, as_json: bool) -> None:
-    """Show totals, amounts owed, drawers, double spends and warnings. Works while the service runs."""
+    """Show what is owed to guests and bars, cash drawers, losses and warnings. Works while the service runs."""
     with exit_on_error():
         store = _locate(directory)
         with store.read() as ledger:
@@ -168,8 +169,8 @@ settlement.add_command(show_takings)
 @settlement.command("stock")
 @_DIRECTORY
 @_JSON
-@click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each product at each bar to this file.")
-@click.option("--sales", "to_sales", type=_NEW_FILE, help="Write each sale and shop order to this file, by receipt.")
+@click.option("--csv", "to_csv", type=_NEW_FILE, help="Export stock by bar and product to this CSV file.")
+@click.option("--sales", "to_sales", type=_NEW_FILE, help="Export each sale and online order to this CSV file.")
 @decimal_comma_option
 def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Path | None, decimal_comma: bool) -> None:
     """Show the remaining and oversold stock at each bar. Works while the service runs.
@@ -180,12 +181,12 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         check_csv_outputs(to_csv, to_sales, decimal_comma=decimal_comma)
         with _locate(directory).read() as ledger:
             if not ledger.is_up_to_date:
-                raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
+                raise LocalError(f"stock is not available: {REBUILD_NEEDED}")
             stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.finality()
         if as_json:
             echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
         else:
-            echo_lines((*stock_lines(stocks, incomplete_bars), *finality.lines()))
+            echo_lines(join_sections(stock_lines(stocks, incomplete_bars), finality.lines()))
         if to_csv is not None:
             _write_csv(to_csv, stock_rows(stocks), finality, decimal_comma)
         if to_sales is not None:
@@ -208,7 +209,7 @@ def verify(directory: Path) -> None:
                 f"entries are authoritative. Restore a backup (see 'tapmesh settlement backup --help'); gateways then "
                 f"resend the later entries"
             )
-    echo(f"{result.entries} entries replayed: the ledger matches its entries")
+    echo(f"{result.entries} entries verified: the ledger matches its entries")
 
 
 @settlement.command()
@@ -223,7 +224,7 @@ def backup(directory: Path, file: Path) -> None:
     """
     with exit_on_error():
         entries = _locate(directory).back_up(file)
-    echo(f"{entries} entries are in {file}; the integrity check passed")
+    echo(f"backed up {entries} entries to {file}; the integrity check passed")
 
 
 @settlement.command()
@@ -232,11 +233,11 @@ def backup(directory: Path, file: Path) -> None:
     "--from",
     "backup_file",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="Restore this backup instead of moving settlement.db.",
+    help="Restore from this backup instead of migrating settlement.db.",
 )
 @click.option("--replace", is_flag=True, help="Discard the ledger that the database already has for this venue.")
 def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
-    """Move the ledger from settlement.db to PostgreSQL, and verify the copy.
+    """Migrate the ledger from settlement.db to PostgreSQL, and verify the copy.
 
     Stop the service, and add ledger = "postgresql://USER@HOST/DATABASE" to its device.toml first. The database changes
     only if every row reads back unchanged and the copy passes 'settlement verify'.
@@ -251,7 +252,7 @@ def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
         from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
 
         entries = run_interruptible(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
-    echo(f"{entries} entries are in {store}: the ledger matches its entries")
+    echo(f"migrated {entries} entries to {store}: the ledger matches its entries")
     if backup_file is None:
         echo(f"The old file is now {directory / MIGRATED_FILE}, and is no longer used")
 

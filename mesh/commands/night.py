@@ -1,4 +1,4 @@
-"""`tapmesh night`: report whether everything is in."""
+"""`tapmesh night`: report whether a night is complete."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class _NightGroup(click.Group):
 
 @click.group(cls=_NightGroup)
 def night() -> None:
-    """Show whether everything is in, and close the night.
+    """Show whether all bars have closed and settled, and close the night.
 
     Without a subcommand, this is 'tapmesh night show'.
     """

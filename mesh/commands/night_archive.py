@@ -38,15 +38,17 @@ from mesh.views.night.report import NightReport
 @click.option(
     "--night", "number", type=click.IntRange(1), help="Number of the night [default: the first not archived]."
 )
-@click.option("--incomplete", is_flag=True, help="Archive the night although something is missing, and list that.")
+@click.option(
+    "--incomplete", is_flag=True, help="Archive the night even if it is incomplete, and list what is missing."
+)
 def close(place: Path | None, directory: Path | None, out: Path | None, number: int | None, incomplete: bool) -> None:
-    """Write one signed archive of a night, which moves all readers on to the next.
+    """Write a signed archive of a night, and move all readers on to the next night.
 
     DIR belongs to a gateway, a manager or the settlement service, whose program may be running. The archive is a ZIP
     file with the report and all entries so far, but no keys. If missing entries arrive later, close the night again.
 
-    The settlement service keeps no record of its archives and cannot tell readers, so its default is the current
-    night. The corrections after the end of an event have the number that follows its last night.
+    The settlement service keeps no record of its archives and cannot notify readers, so its default is the current
+    night. To archive the corrections made after an event, give the last night's number plus one.
 
     \b
     Examples:
@@ -80,11 +82,11 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
             echo_lines(_written_lines(out, checked, night))
             is_published = end_night(path, holdings, report)
     if not is_published:
-        echo("The settlement service cannot tell readers of this. For that, also close the night on a gateway.")
+        echo("Readers have not been notified. To move them on to the next night, also run this on a gateway.")
     elif not night.is_corrections:
-        echo(f"Readers that are still in night {night.number} close it and move on as soon as they hear of this.")
+        echo(f"Readers that are still in night {night.number} will close it and move on when they next sync.")
         if live is None:
-            echo("They can hear of it only after this device has next synced: start it, or publish at the office.")
+            echo("This device must sync first: start it, or at the office run 'tapmesh venue publish'.")
 
 
 @contextmanager
@@ -94,7 +96,7 @@ def _listing_what_is_missing(directory: Path) -> Iterator[None]:
     except NightIncomplete as refusal:
         report = refusal.report
         show = Remedies((), (), report.observer.name, str(directory.absolute())).show(report.night)
-        for line in (*_missing_section(report), f"For the remedies, {show}"):
+        for line in (*_missing_section(report), f"For next steps, {show}"):
             click.echo(line, err=True)
         raise
 
@@ -124,16 +126,18 @@ def _written_lines(path: Path, checked: CheckedArchive, night: Night) -> Iterato
     report = checked.report
     yield f"Wrote {path}: {_contents(checked)}, signed by {checked.signer.name}."
     if report.is_complete:
-        yield "All corrections so far are in." if night.is_corrections else f"Night {report.night} is complete."
+        yield "All corrections so far are settled." if night.is_corrections else f"Night {report.night} is complete."
     else:
         yield from _missing_section(report)
-        yield f"When more has arrived, run this again with --night {report.night}."
+        yield f"When the missing data has synced, run this again with --night {report.night}."
     yield from _untrusted_lines(checked)
 
 
 @click.command()
 @click.argument("file", type=FILE)
-@click.option("--root", "root_file", type=FILE, required=True, help="The venue's certificate: 'tapmesh venue root'.")
+@click.option(
+    "--root", "root_file", type=FILE, required=True, help="The venue's certificate (from 'tapmesh venue root')."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def verify(file: Path, root_file: Path, as_json: bool) -> None:
     """Verify an archive with only the venue's certificate.
@@ -165,7 +169,7 @@ def verify(file: Path, root_file: Path, as_json: bool) -> None:
 
 
 def _contents(checked: CheckedArchive) -> str:
-    return f"{checked.entries:,} entries of {checked.logs:,} logs"
+    return f"{checked.entries:,} entries in {checked.logs:,} logs"
 
 
 def _missing_section(report: NightReport) -> Iterator[str]:
@@ -175,4 +179,4 @@ def _missing_section(report: NightReport) -> Iterator[str]:
 
 def _untrusted_lines(checked: CheckedArchive) -> Iterator[str]:
     for name in checked.untrusted:
-        yield f"Warning: a log of {name} has a fork or a bad signature, and is untrusted from there on."
+        yield f"Warning: a log of {name} has a fork or an invalid signature. Its later entries are untrusted."

@@ -24,11 +24,11 @@ from mesh.shell.office.sign_off import SignedOff, check_reason, end_event, resum
 from mesh.views.night.remedies import Remedies
 
 _NAMES: Final = click.argument("name", metavar="NAME...", nargs=-1, required=True)
-_REASON: Final = click.option("--reason", default="", help="Why, for the report and the archive.")
+_REASON: Final = click.option("--reason", default="", help="Reason to record in the report and the archive.")
 _NIGHT: Final = click.IntRange(1)
 _NOT_FETCHED: Final = (
-    "WARNING: no device was reached. This office may lack the newest nights and sales, and a decision covers only what "
-    "it has. Repeat this command on the devices' network."
+    "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
+    "that it has. Repeat this command on the devices' network."
 )
 
 
@@ -42,8 +42,8 @@ class _Outcome:
 @_NAMES
 @venue_option
 @_REASON
-@click.option("--night", type=_NIGHT, help="Only for this night, as for an unused reader [default: for good].")
-@click.option("--tonight", is_flag=True, help="Only for the first night that waits for the device.")
+@click.option("--night", type=_NIGHT, help="Only for this night, e.g. for an unused reader [default: permanently].")
+@click.option("--tonight", is_flag=True, help="Only for the first night that is waiting for the device.")
 @network_options
 def write_off(
     name: tuple[str, ...], venue: Path, reason: str, night: int | None, *, tonight: bool, **network: Any
@@ -51,8 +51,8 @@ def write_off(
     """Stop waiting for devices that are lost or unused.
 
     NAME is a device's name or fingerprint. No money moves: the sales that have arrived count, and so do any that still
-    arrive. A device that turns out to have sold more is awaited again. If someone else may have the device, also run
-    'tapmesh venue revoke'.
+    arrive. If a device turns out to have sold more, the night waits again. If someone else may have the device, also
+    run 'tapmesh venue revoke'.
 
     \b
     Examples:
@@ -77,7 +77,7 @@ def close_for(name: tuple[str, ...], venue: Path, night: int, reason: str, **net
     """Close one night for readers that cannot close it themselves.
 
     NAME is a device's name or fingerprint. First make sure that it has stopped selling and has synced. Unlike a
-    write-off, this gives up no entry that is known to exist. If further sales arrive, the night waits again.
+    write-off, this still waits for all its known entries. If further sales arrive, the night waits again.
 
     \b
     Example:
@@ -94,7 +94,7 @@ def close_for(name: tuple[str, ...], venue: Path, night: int, reason: str, **net
 @click.option("--undo", is_flag=True, help="Resume the event: corrections become ordinary nights again.")
 @network_options
 def end_event_command(venue: Path, night: int | None, *, undo: bool, **network: Any) -> None:
-    """End the event, so that late business begins no further night.
+    """End the event, so that late sales and payouts do not start another night.
 
     The last night must still be closed at every bar. Later sales and payouts appear as corrections, which nobody has
     to close.
@@ -124,7 +124,7 @@ def _decide(venue: Path, network: dict[str, Any], decide: Callable[[Device], Awa
     if publication.reached:
         echo_lines([publication.summary, *publication.warnings])
     else:
-        echo(publishing_advice(venue, "No device was reached, so the others may not know of this yet"))
+        echo(publishing_advice(venue, "No device was reached, so this is not published yet"))
 
 
 async def _sign_off(
@@ -145,9 +145,9 @@ def _sign_off_lines(name: str, result: SignedOff) -> Iterator[str]:
         case SignOffType.WRITTEN_OFF:
             yield f"{name} {verb} written off for night {night}."
         case _:
-            yield f"{name} {verb} written off for good."
+            yield f"{name} {verb} written off permanently."
     if result.missing_entries:
-        yield f"  This office lacks {result.missing_entries:,} of its entries, and the night waits for them."
+        yield f"  The night still waits for its entries that have not synced to the office: {result.missing_entries:,}."
 
 
 async def _end(venue: Path, night: int | None, manager: Device) -> _Outcome:
@@ -155,7 +155,7 @@ async def _end(venue: Path, night: int | None, manager: Device) -> _Outcome:
     verb = "ends" if end.is_new else "had already ended"
     lines = [f"The event {verb} with night {end.last_night}. Later sales and payouts appear as corrections."]
     if end.corrections:
-        lines.append("These devices have recorded corrections, and no report waits for them to close again:")
+        lines.append("These devices have recorded corrections, and do not need to close again:")
         lines += name_lines(device.name for device in end.corrections)
         lines.append(f"If the event is still going on, run: {office_command(venue, 'night', 'end-event', '--undo')}")
     return _Outcome(lines, end.is_new)
@@ -163,5 +163,7 @@ async def _end(venue: Path, night: int | None, manager: Device) -> _Outcome:
 
 async def _resume(night: int | None, manager: Device) -> _Outcome:
     if (await resume_event(manager, night)).is_new:
-        return _Outcome(["The event goes on. Any corrections are ordinary nights again, which bars must close."], True)
+        return _Outcome(
+            ["The event has resumed. Any corrections are ordinary nights again, which bars must close."], True
+        )
     return _Outcome(["The event has not been ended, so there is nothing to undo."], False)

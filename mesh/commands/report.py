@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from pathlib import Path
-from typing import Final
 
 import click
 
@@ -15,14 +14,16 @@ from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_j
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
+from mesh.commands.sales_table import format_sales
+from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
+from mesh.core.text import display_width
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.night import open_holdings
-from mesh.shell.service.status_text import truncate
 from mesh.shell.storage.register_logs import read_journals
 from mesh.shell.storage.stored_finality import read_scope
 from mesh.shell.system.files import write_new_file
@@ -37,11 +38,8 @@ from mesh.views.register.sales import (
     sales_rows,
 )
 from mesh.views.reports.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
-from mesh.views.reports.labels import cashier_label, register_suffixes
+from mesh.views.reports.labels import cashier_label, product_title, rate_title, register_labels
 from mesh.views.sales.totals import SalesTotal
-
-_NAME_CHARS: Final = 28
-_DAY_CHARS: Final = 24
 
 
 class ZReportMismatch(PeerError):
@@ -54,13 +52,13 @@ class NoSuchZReport(LocalError):
 
 @click.command()
 @source_options
-@click.option("--of", "name", help="Name of a register [default: the device itself if it is one, or else all].")
+@click.option("--of", "name", help="Show only this register [default: all, or on a register only itself].")
 @click.option("--z", "number", type=click.IntRange(min=1), help="Show this Z report in full.")
 @click.option(
     "--csv", "to_csv", type=FILE, help="Export to a new CSV file, by day, hour, product, VAT rate and payment method."
 )
 @decimal_comma_option
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per day.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per shift.")
 def report(
     request: ReportRequest,
     name: str | None,
@@ -69,11 +67,11 @@ def report(
     decimal_comma: bool,
     as_json: bool,
 ) -> None:
-    """Show a register's takings per day, and the latest day or one night by product, VAT rate and hour.
+    """Show a register's takings per shift, and the latest shift or one night by product, VAT rate and hour.
 
     SOURCE is the directory of a device or of the ledger, whose program may be running, or the archive of a night.
 
-    A day runs from one drawer count to the next. Totals are computed from the signed sales and checked against the
+    A shift runs from one drawer count to the next. Totals are computed from the signed sales and checked against the
     Z report that the register signed at closing. The report is provisional until the nights in it are complete.
 
     \b
@@ -93,9 +91,8 @@ def report(
             for journal in logs.journals:
                 _print_json(journal, logs, scope, finality)
         else:
-            echo_lines(_report_lines(logs, scope, number))
-        if number is None and not as_json:  # A signed Z report is final, and is checked against its entries.
-            echo_lines(finality.lines())
+            # A signed Z report is final, and is checked against its entries.
+            echo_lines(join_sections(*_report_sections(logs, scope, number), () if number else finality.lines()))
         if to_csv is not None:
             rows = finality.mark_rows(scope.mark_rows(_csv_rows(logs)))
             write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
@@ -132,9 +129,9 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
     if mismatches:
         names = ", ".join(f"Z {daily.day.z} of {journal.register.name}" for journal, daily in mismatches)
         advice = (
-            "Entries are missing here: sync this device with the others and try again"
+            "Some entries are missing: sync this device with the others and try again"
             if any(journal.missing for journal, _ in mismatches)
-            else "Keep its directory, and compare its printed report with this one"
+            else "Keep the register's directory, and compare its printed Z report with this one"
         )
         raise ZReportMismatch(
             f"{names}: the stored sales do not match the totals that the register signed at closing. {advice}"
@@ -144,93 +141,95 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
 # -- Text output -------------------------------------------------------------------------------------------------------
 
 
-def _report_lines(logs: RegisterJournals, scope: Scope, number: int | None) -> Iterator[str]:
+def _report_sections(logs: RegisterJournals, scope: Scope, number: int | None) -> Iterator[Iterable[str]]:
     journals = logs.journals
     if number is not None:
         journals = tuple(journal for journal in journals if _find_z(journal, number) is not None)
         if not journals:
             names = {journal.register.name for journal in logs.journals}
-            subject = f"{names.pop()} has no" if len(names) == 1 else "no register has a"
-            raise NoSuchZReport(f"{subject} report Z {number} stored here")
-    suffixes = register_suffixes([journal.register for journal in logs.journals])
-    for index, journal in enumerate(journals):
-        if index:
-            yield ""
-        title = "" if scope.night is None else f", {scope.title}"
-        yield f"{journal.register.name}{suffixes[journal.register.serial]}{title}, amounts in {logs.currency.code}"
-        yield from _register_lines(journal, logs, scope, number)
+            subject = f" of {names.pop()}" if len(names) == 1 else ""
+            raise NoSuchZReport(f"Z report {number}{subject} was not found. Leave out --z to list the Z reports")
+    labels = register_labels([journal.register for journal in logs.journals])
+    period = "" if scope.night is None else f", {scope.title}"
+    for journal in journals:
+        title = f"{labels[journal.register.serial]}{period}, amounts in {logs.currency.code}"
+        yield [title, "=" * display_width(title), *_caveats(journal)]
+        yield from _register_sections(journal, logs, scope, number)
 
 
 def _find_z(journal: RegisterJournal, number: int) -> ReportedDay | None:
     return next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
 
 
-def _register_lines(
-    journal: RegisterJournal, logs: RegisterJournals, scope: Scope, number: int | None
-) -> Iterator[str]:
-    currency = logs.currency
+def _caveats(journal: RegisterJournal) -> Iterator[str]:
     if journal.missing:
-        yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
+        yield f"Totals may be too low. Entries not synced to this device: {journal.missing:,}."
     if journal.invalid:
-        yield f"{journal.invalid} of its entries are invalid: its log forked, it was revoked, or they break a rule."
+        yield f"Entries left out because they are untrusted or invalid: {journal.invalid:,}."
     for z in (daily.day.z for daily in journal.days if daily.day.signed_after_restore):
-        yield f"Z {z} was signed after a restore, without some earlier entries. The figures here include them."
+        yield f"Z {z} was made after a restore and lacks some earlier transactions. These figures include them."
+
+
+def _register_sections(
+    journal: RegisterJournal, logs: RegisterJournals, scope: Scope, number: int | None
+) -> Iterator[Iterable[str]]:
+    currency = logs.currency
     if not journal.days:
-        yield "nothing was sold yet" if scope.night is None else "no sales"
+        yield ["No sales."]
         return
     if number is not None and (selected := _find_z(journal, number)) is not None:
-        yield from z_report.z_report_lines(selected.day, _heading(journal, logs), currency)
-        yield from _breakdown_lines(f"Z {number}", [selected], currency)
+        yield z_report.z_report_lines(selected.day, _heading(journal, logs), currency)
+        yield from _breakdown_sections(f"Z {number}", [selected], currency)
         return
-    yield from _days_table(journal.days, currency)
-    yield from _without_receipt_lines(journal.days, currency)
+    yield format_section("Receipts by shift", _shift_table(journal.days, currency))
+    yield format_section("Without a receipt (not included above)", _without_receipt_table(journal.days, currency))
     with_lines = [daily for daily in journal.days if daily.lines]
     if with_lines and scope.night is not None:
-        yield from _breakdown_lines(scope.title.capitalize(), with_lines, currency)
+        yield from _breakdown_sections(scope.title.capitalize(), with_lines, currency)
     elif with_lines:
         latest = with_lines[-1]
-        yield from _breakdown_lines(
-            f"Z {latest.day.z}" if latest.signed else "The day that is open", [latest], currency
-        )
+        yield from _breakdown_sections(f"Z {latest.day.z}" if latest.signed else "Open shift", [latest], currency)
 
 
-def _days_table(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
-    """Yield one row per day, then the totals."""
+def _shift_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
+    """Return one row per shift, and the totals if there are several."""
     methods = sorted(
         {method for daily in days for method, paid in daily.day.tenders.items() if paid.in_minor or paid.back_minor}
     )
-    headings = ("sold", "VAT", *(PAYMENT_LABELS[method].lower() for method in methods), "difference")
-    yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f" {head:>10}" for head in headings)
 
-    def row(name: str, included: Sequence[ReportedDay], difference: int | None) -> str:
+    def figures(included: Sequence[ReportedDay]) -> list[str]:
         amounts = [
             sum(daily.day.sold_minor for daily in included),
             sum(daily.day.turnover.vat_minor for daily in included),
+            *(sum(_net_paid_minor(daily, method) for daily in included) for method in methods),
         ]
-        amounts += [sum(_net_paid_minor(daily, method) for daily in included) for method in methods]
-        cells: list[str] = [format_plain_amount(amount, currency) for amount in amounts]
-        cells.append("" if difference is None else format_plain_amount(difference, currency))
-        count = sum(daily.day.receipts for daily in included)
-        return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f" {text:>10}" for text in cells).rstrip()
+        differences = [daily.day.difference_minor for daily in included if daily.day.difference_minor is not None]
+        amounts += [sum(differences)] if differences else []
+        receipts = sum(daily.day.receipts for daily in included)
+        return [f"{receipts:,}", *(format_plain_amount(amount, currency) for amount in amounts)]
 
-    for daily in days:
-        if daily.signed is None:
-            name = f"open   {_format_minute(daily.day.opened_ms)}"
-        elif daily.is_part:
-            name = f"Z {daily.day.z:<4} (part)"
-        else:
-            name = f"Z {daily.day.z:<4} {_format_minute(daily.day.closed_ms)}"
-        yield row(name, [daily], daily.day.difference_minor) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
-    yield row("all", days, sum(daily.day.difference_minor or 0 for daily in days))
+    rows = [("Shift", "Time", "Receipts", "Gross", "VAT", *map(PAYMENT_LABELS.__getitem__, methods), "Cash difference")]
+    rows += [(*_shift_cells(daily), *figures([daily])) for daily in days]
+    rows += [("Total", "", *figures(days))] if len(days) > 1 else []
+    mismatches = [f"Z {daily.day.z} DOES NOT MATCH THE SIGNED Z REPORT." for daily in days if not daily.ties_out]
+    return [*format_table(rows, "<<>"), *mismatches]
 
 
-def _without_receipt_lines(days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
-    for label, amount_minor in (
-        ("sold to wristbands", sum(daily.day.unitemised_minor for daily in days)),
-        ("refunded to wristbands", sum(daily.day.credits_minor for daily in days)),
-    ):
-        if amount_minor:
-            yield f"{label} without a receipt, and not in this table: {format_plain_amount(amount_minor, currency)}"
+def _shift_cells(daily: ReportedDay) -> tuple[str, str]:
+    if daily.signed is None:
+        return "Open", f"since {_format_minute(daily.day.opened_ms)}" if daily.day.opened_ms else ""
+    if daily.is_part:
+        return f"Z {daily.day.z} (part)", ""
+    return f"Z {daily.day.z}", f"until {_format_minute(daily.day.closed_ms)}"
+
+
+def _without_receipt_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
+    amounts = {
+        "Wristband sales": sum(daily.day.unitemised_minor for daily in days),
+        "Credits without receipt": sum(daily.day.credits_minor for daily in days),
+    }
+    rows = [(label, format_plain_amount(minor, currency)) for label, minor in amounts.items() if minor]
+    return format_table(rows, "<>")
 
 
 def _net_paid_minor(daily: ReportedDay, method: PaymentMethod) -> int:
@@ -238,37 +237,34 @@ def _net_paid_minor(daily: ReportedDay, method: PaymentMethod) -> int:
     return 0 if paid is None else paid.in_minor - paid.back_minor
 
 
-def _breakdown_lines(title: str, days: Sequence[ReportedDay], currency: Currency) -> Iterator[str]:
+def _breakdown_sections(title: str, days: Sequence[ReportedDay], currency: Currency) -> Iterator[list[str]]:
     totals = sorted((item for daily in days for item in daily.lines.items()), key=itemgetter(0))
-    yield from ("", f"{title}, by product")
-    yield from _subtotal_lines(totals, lambda group: group.product, currency, by_amount=True)
-    yield "by VAT rate"
-    yield from _subtotal_lines(totals, _rate_label, currency, by_amount=True)
-    yield "by hour"
-    yield from _subtotal_lines(totals, lambda group: group.hour, currency)
+    if not totals:
+        return
+
+    def largest_first(key: Callable[[SalesGroup], str]) -> list[tuple[str, SalesTotal]]:
+        return sorted(_subtotals(totals, key), key=lambda item: -item[1].gross_minor)
+
+    products = [(product_title(name), total) for name, total in largest_first(attrgetter("product"))]
+    rates, hours = largest_first(_rate_label), _subtotals(totals, attrgetter("hour"))
+    yield format_section(f"{title}, by product", format_sales("Product", products, currency))
+    yield format_section(f"{title}, by VAT rate", format_sales("Rate", rates, currency, quantities=False))
+    yield format_section(f"{title}, by hour", format_sales("Hour", hours, currency))
 
 
-def _subtotal_lines(
-    totals: Sequence[tuple[SalesGroup, SalesTotal]],
-    key: Callable[[SalesGroup], str],
-    currency: Currency,
-    *,
-    by_amount: bool = False,
-) -> Iterator[str]:
+def _subtotals(
+    totals: Sequence[tuple[SalesGroup, SalesTotal]], key: Callable[[SalesGroup], str]
+) -> list[tuple[str, SalesTotal]]:
     subtotals: defaultdict[str, SalesTotal] = defaultdict(SalesTotal)
     for group, total in totals:
         subtotals[key(group)].add(total.quantity, total.gross_minor, total.net_minor)
-    order = sorted(subtotals.items(), key=lambda item: -item[1].gross_minor) if by_amount else subtotals.items()
-    for name, total in order:
-        vat = "" if total.net_minor is None else f"  VAT {format_plain_amount(total.vat_minor, currency)}"
-        amount = format_plain_amount(total.gross_minor, currency)
-        yield f"  {truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity:>7} {amount:>11}{vat}"
+    return list(subtotals.items())
 
 
 def _rate_label(group: SalesGroup) -> str:
     if group.rate >= 0:
-        return f"{group.rate / 100:g} %"
-    return "none stated" if group.kind == "sale" else f"{group.kind}s"
+        return rate_title(group.rate)
+    return rate_title(None) if group.kind == "sale" else f"{product_title(group.kind)} (no VAT)"
 
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:

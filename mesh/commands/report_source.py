@@ -35,7 +35,7 @@ class _NightType(click.ParamType):  # type: ignore[type-arg]
         if text == CORRECTIONS:
             return CORRECTIONS
         if not (text.isdecimal() and len(text) < 10 and int(text)):
-            self.fail(f"{value!r} is neither the number of a night, from 1, nor '{CORRECTIONS}'.", param, ctx)
+            self.fail(f"{value!r} is not a night: give a number from 1, or '{CORRECTIONS}'.", param, ctx)
         return int(text)
 
 
@@ -66,7 +66,7 @@ def source_options(command: Callable[..., None]) -> Callable[..., None]:
             "--root",
             "root_file",
             type=click.Path(path_type=Path, dir_okay=False),
-            help="Verify an archive against the venue's certificate: 'tapmesh venue root'.",
+            help="Verify an archive against the venue's certificate (from 'tapmesh venue root').",
         ),
         click.option("--dir", "directory", type=path, help="Same as SOURCE."),
         click.argument("place", type=path, metavar="[SOURCE]", required=False),
@@ -104,10 +104,10 @@ def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
         with progress_bar("verifying") as on_progress:
             archive = stack.enter_context(open_archive(path, root, on_progress))
         when = format_time(archive.manifest.unix_ms, "%Y-%m-%d %H:%M", zone=None)
-        click.echo(f"Note: {path} has the entries that {archive.checked.signer.name} had on {when}.", err=True)
+        click.echo(f"Note: {path} was archived by {archive.checked.signer.name} on {when}.", err=True)
         if root_file is None:
             click.echo(
-                f"Warning: its origin is not verified. It is intact, but only by the certificate inside it "
+                f"Warning: the archive's origin is not verified: it was only checked against its own certificate "
                 f"({root.fingerprint}). Add --root with the venue's certificate.",
                 err=True,
             )

@@ -9,7 +9,8 @@ import unicodedata
 from collections.abc import Iterable
 from typing import Final
 
-from reader.register.receipt import CustomerReceipt, ReceiptRow, display_width
+from mesh.core.text import display_width
+from reader.register.receipt import CustomerReceipt, ReceiptRow
 
 PAPER_COLUMNS: Final = 42
 _CODE_PAGE: Final = "cp858"

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
+from mesh.core.text import display_width
 from mesh.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.messages import _
 from mesh.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
@@ -284,16 +285,6 @@ def build_receipt(
     original = corrects if sale.about else None
     return CustomerReceipt(
         heading, sale.number, original, items, tuple(vat), tuple(tenders.items()), currency, translate, rounding_minor
-    )
-
-
-def display_width(text: str) -> int:
-    """Count columns: two for East Asian characters and emoji, none for accents and joiners."""
-    return sum(
-        0
-        if unicodedata.category(char) in {"Mn", "Me", "Cf"}
-        else 1 + (unicodedata.east_asian_width(char) in {"W", "F"})
-        for char in text
     )
 
 

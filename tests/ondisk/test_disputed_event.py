@@ -105,8 +105,8 @@ def test_archive_and_ledger_give_the_gateways_reports(event):
 
 def test_night_shows_each_amount_once(event):
     text = unwrap(event.run("night", "--dir", event.directory / "gateway"))
-    assert "on wristbands EUR 229.50" in text and "in the ledger EUR 130.48" in text
-    assert "payouts EUR 320.00 cash, card and voucher sales EUR 2.98 lost EUR 30.00 in suspense EUR 7.00" in text
+    assert "(on wristbands) EUR 229.50" in text and "Sales settled EUR 130.48" in text
+    assert "payouts EUR 320.00 Cash, card and voucher sales EUR 2.98 Lost EUR 30.00 In suspense EUR 7.00" in text
     assert "another EUR 17.00 at risk" in text and "100.00 at risk" not in text
 
 

@@ -119,7 +119,7 @@ def check_night(source):
     }
     assert all(one["nights"] == event["nights"] for one in nights)
     table = (
-        "night 1 EUR 21.00 EUR 50.00 night 2 EUR 14.00 EUR 20.00 corrections EUR 0.00 EUR -44.00 whole event EUR 35.00"
+        "Night 1 EUR 21.00 EUR 50.00 Night 2 EUR 14.00 EUR 20.00 Corrections EUR 0.00 EUR -44.00 Whole event EUR 35.00"
     )
     assert table in words(tapmesh("night", source))
 
@@ -185,7 +185,7 @@ def test_a_complete_night_is_final_while_the_next_one_runs(tmp_path):
         options = (("--night", "1"), ("--night", "2"), ())
         assert [documents(*command, *option)[0]["provisional"] for option in options] == [False, True, True]
     text = words(tapmesh("night", event.ledger, "--night", "1"))
-    assert "total EUR 21.00" in text and "(not divided by night) balances on wristbands EUR 44.00" in text
+    assert "Total EUR 21.00" in text and "Whole event so far Owed to guests EUR 44.00" in text
 
 
 def test_bad_requests_name_their_cause(tmp_path):
@@ -195,12 +195,12 @@ def test_bad_requests_name_their_cause(tmp_path):
             assert "night 3 has not begun" in tapmesh(*command, source, "--night", "3", code=2)
             assert "no corrections" in tapmesh(*command, source, "--night", "corrections", code=2)
     for arguments, code, cause in (
-        ((event.ledger, "--night", "0"), 2, "neither the number of a night"),
-        ((event.ledger, "--night", "friday"), 2, "neither the number of a night"),
+        ((event.ledger, "--night", "0"), 2, "is not a night"),
+        ((event.ledger, "--night", "friday"), 2, "is not a night"),
         ((event.ledger, "--night", "1", "--z", "1"), 2, "cannot be combined"),
         ((event.ledger, "--root", event.root), 2, "only to an archive"),
         ((event.ledger, "--of", "Stal"), 2, "known registers: 'Bar F', 'Stall', 'Till'"),
-        ((event.ledger, "--z", "2"), 2, "no register has a report Z 2"),
+        ((event.ledger, "--z", "2"), 2, "Z report 2 was not found"),
         ((tmp_path / "night-9.zip",), 2, "the archive"),
         ((event.root,), 3, "is not a valid archive"),
     ):

@@ -19,6 +19,7 @@ from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
 from tests.support.histories.decisions import Dispute
 from tests.support.night.logs import HeldLogs
+from tests.support.settlement.report_text import section
 
 EUR = Currency("EUR", 2)
 WORDING = Wording(EUR, 0)
@@ -185,9 +186,10 @@ def test_device_and_ledger_show_the_same_amounts(new_ledger, events, expected):
         report, text = ledger_report(ledger), "\n".join(format_ledger(ledger, 0))
         assert cases_document(ledger.cases(), find_cases(ledger.cases())) == document
     assert total([report]) == total(report["conflicts"]) == expected
+    rows = [cells[:4] for cells in section(text, "Double spends")]
     for case in replica.cases():
-        status = (case.resolution or "open").replace("_", " ")
-        assert f"case {case.id}: {status}, {case.risk.describe(EUR.format)} (" in text
+        status = (case.resolution or "open").replace("_", " ").capitalize()
+        assert [case.id, status, *(f"{minor / 100:.2f}" for minor in case.risk)] in rows
 
     totals = night_money(scene, scene.logs).totals
     assert (totals.at_risk_minor, totals.lost_minor) == expected

@@ -101,7 +101,7 @@ def check_first_screen(festival, page):
     assert (reached_by(report)["Bar C"], reached_by(report)["Bar E"]) == ("Gate", "phone 0000")
     assert [courier["name"] for courier in report["couriers"]] == ["phone 0000"]
     (case,) = report["cases"]
-    phrases = ("Bar C is silent", "Bar E is silent", "Bar F is silent", "Gate has not reached", "EUR 40.00")
+    phrases = (*(f"Bar {bar} has been silent" for bar in "CEF"), "Gate has been unable to upload", "EUR 40.00")
     phrases += ("at least EUR 4.00 missing", case["wristband"])
     page.until(f"{json.dumps(phrases)}.every((phrase) => {SHOWN_PROBLEMS}.some(([cause]) => cause.includes(phrase)))")
     for size in (PHONE, DESKTOP):
@@ -128,7 +128,7 @@ def test_dashboard_shows_each_problem_and_the_night_completes_when_the_dead_read
     count_and_close(f, "105")
     for bar in (a, b, d, e):
         bar.request("close", "closed")
-    festival.carry_until(lambda report: report["verdict"] == "5 of 6 bars are in")
+    festival.carry_until(lambda report: report["verdict"] == "5 of 6 bars are accounted for")
     close = ("night", "close", "--dir", festival.gate, "--out")
     refused = run(TAPMESH, *close, tmp_path / "early")
     assert refused.returncode and "Bar C" in refused.stdout + refused.stderr and not (tmp_path / "early").exists()

@@ -52,9 +52,9 @@ def test_manual_runs_from_setup_to_closing(
     assert "4 codes for 4 devices" in printed
     assert "1 codes for 4 devices" in printed
     assert "CANNOT BE KNOWN" in printed
-    assert "2 taps of 1 cards" in printed
+    assert "Wristbands: 1. Taps: 2." in printed
     assert "COMPLETE: Night 1 is complete" in printed and "night-1.zip is valid" in printed
-    assert "the books balance" in printed
+    assert "The ledger balances." in printed
     assert "every signature, role and link is valid" in printed
 
 

@@ -90,4 +90,4 @@ def test_sales_settle_after_a_released_reader_crash_looped(office, tmp_path):
         for directory in (old, new):
             wait_until(lambda directory=directory: not status_on_disk(directory, 0)["own"]["here_only"]["taps"])
         report = run_ok(SETTLEMENT, "show", "--dir", books)
-    assert "2 taps of 1 cards" in report and "quota: old is over" in report
+    assert "Wristbands: 1. Taps: 2." in report and "old is over" in report

@@ -26,6 +26,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import eventually, run_ok
+from tests.support.settlement.report_text import section
 
 pytestmark = pytest.mark.full
 PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"
@@ -118,4 +119,4 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     eventually(lambda: ledger_report(ledger)["accounts"].get("top_up_cash") == 2000)
     eventually(lambda: takings(ledger)["total"]["deposits_returned_minor"] == 900)
     assert {row["product"]: row["quantity"] for row in takings(ledger)["products"]} == {"Cup": -3, "Glass": -1}
-    assert "EUR 9.00 deposits returned" in run_ok(SETTLEMENT, "show", "--dir", ledger)
+    assert section(run_ok(SETTLEMENT, "show", "--dir", ledger), "Deposits and tips")[-1][2] == "9.00"

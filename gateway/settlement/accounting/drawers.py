@@ -1,8 +1,8 @@
-"""The cash drawers of all registers, as the office sees them: in text and as JSON fields. No I/O."""
+"""The cash drawers of all registers, and their JSON fields. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from gateway.settlement.accounting.results import TillCash
@@ -34,45 +34,6 @@ def _has_drawer(shift: ShiftTotals) -> bool:
     day, drawer, cash = shift.day, shift.day.drawer, shift.day.tenders[PaymentMethod.CASH]
     amounts = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor, drawer.taken_out)
     return shift.signed is not None or any((*amounts, cash.in_minor, cash.back_minor, day.card_top_ups_minor))
-
-
-def drawer_lines(report: TakingsReport, money: Callable[[int], str]) -> Iterator[str]:
-    """Yield each drawer's net cash, followed by the expected and counted cash of each of its shifts."""
-    for till, shifts in register_drawers(report):
-        parts = (
-            (till.sales_minor, "sold for cash"),
-            (till.rounding_minor, "rounding"),
-            (till.put_in_minor, "put in"),
-            (till.taken_out_minor, "taken out"),
-        )
-        others = "".join(f", {money(amount)} {label}" for amount, label in parts if amount)
-        by_card = f"; {money(till.card_top_ups_minor)} topped up by card" if till.card_top_ups_minor else ""
-        taken, paid_out = money(till.taken_minor), money(till.paid_out_minor)
-        yield f"  {till.name}: {money(till.box_minor)} ({taken} taken, {paid_out} paid out{others}{by_card})"
-        for shift in shifts:
-            yield from _shift_lines(shift, money)
-
-
-def _shift_lines(shift: ShiftTotals, money: Callable[[int], str]) -> Iterator[str]:
-    day, signed, drawer = shift.day, shift.signed, shift.day.drawer
-    expected = f"float {money(drawer.float_minor)}, expected {money(day.expected_minor)}"
-    if signed is None:
-        yield f"    not counted yet: {expected}"
-    else:
-        counted, difference = money(drawer.counted_minor or 0), money(day.difference_minor or 0)
-        yield f"    Z {signed.z}: {expected}, counted {counted}, difference {difference}"
-        if day.signed_after_restore:
-            yield "      signed after a restore, without some earlier entries: these figures include them"
-        if not day.ties_out(signed):
-            yield (
-                f"      its entries here do not match its Z report, which expected {money(signed.expected_minor)}: "
-                "some may not have arrived"
-            )
-    if drawer.opening_difference_minor is not None:
-        yield (
-            f"      {money(drawer.before_float_minor)} moved between the previous count of "
-            f"{money(drawer.carried_minor)} and the float: opening difference {money(drawer.opening_difference_minor)}"
-        )
 
 
 def drawer_fields(report: TakingsReport) -> list[dict[str, object]]:

@@ -18,14 +18,15 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.till import ClosingTotals
 from mesh.views.register.day import BusinessDay, CashierTotal
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
+from mesh.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL
 from mesh.views.sales.journal import JournalRecord
 from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
-    SalesAccount.CREDITS: "refunds without a receipt",
-    SalesAccount.UNPOSTED: "taps that are not posted",
+    SalesAccount.CREDITS: CREDITS_LABEL,
+    SalesAccount.UNPOSTED: UNPOSTED_LABEL,
 }
 """The product rows for wristband amounts that no receipt line explains."""
 

@@ -9,7 +9,7 @@ from typing import Final
 from gateway.settlement.accounting.drawers import drawer_fields
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.overview import LedgerOverview
-from gateway.settlement.accounting.results import ImplicatedDevice, LedgerTotals, PostedConflict
+from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.rules import RULES_LATEST
@@ -162,17 +162,6 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
             for voucher in ledger.vouchers_used_twice()
         ],
     }
-
-
-def suspect_device_warning(device: ImplicatedDevice) -> str:
-    """Return the operator's warning about a device that is the only witness of many double spends."""
-    others = f", or at {' or '.join(device.like)}, in the same double spends" if device.like else ""
-    return (
-        f"look at {device.name}{others}: it is in the double spends of {device.cards} wristbands, and is the only "
-        f"witness in {device.alone} of them: no other device has read the records that it claims to have written. "
-        f"Either clones are used there, or the reader is forging taps. If it is missing or stolen: tapmesh venue "
-        f"revoke '{device.name}'"
-    )
 
 
 def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:

@@ -2,32 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.settlement.accounting.stock import ProductStock
+from mesh.commands.table import format_table, join_sections
 from mesh.core.csv_export import NameCell
-from mesh.shell.service.status_text import truncate
 
-_NAME_CHARS: Final = 24
 _OVERSOLD_LISTED_MAX: Final = 5
 
 
-def stock_lines(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> Iterator[str]:
-    """Yield warnings, then a table with a line per bar and product."""
+def stock_lines(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> Iterable[str]:
+    """Return the warnings, then a table with a line per bar and product."""
     if not stocks:
-        yield "nothing was delivered yet: record deliveries with 'tapmesh stock deliver'"
-        return
-    for stock in stocks:
-        if stock.oversold:
-            yield f"oversold at {stock.bar}: {sum(stock.lacked)} {stock.product}, {_format_oversold(stock)}"
-    for bar in incomplete_bars:
-        yield f"entries that {bar} wrote before its last start have not arrived yet: it may have sold more"
-    headings = "".join(f"{heading:>10}" for heading in ("delivered", "sold", "shop", "left", "oversold"))
-    yield f"{'bar':<{_NAME_CHARS}}{'product':<{_NAME_CHARS}}{headings}"
-    for stock in stocks:
-        numbers = "".join(f"{quantity:>10,}" for quantity in _quantities(stock))
-        yield "".join(f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}" for name in (stock.bar, stock.product)) + numbers
+        return ["No deliveries yet. Record them with 'tapmesh stock deliver'."]
+    oversold = [
+        f"Oversold at {stock.bar}: {sum(stock.lacked)} x {stock.product} ({_format_oversold(stock, 'online order {}')})"
+        for stock in stocks
+        if stock.oversold
+    ]
+    unsynced = [f"{bar} may have sold more: entries from before its restart are not synced." for bar in incomplete_bars]
+    headings = ("Bar", "Product", "Delivered", "Sold at bar", "Sold online", "Remaining", "Oversold")
+    rows = [(stock.bar, stock.product, *(f"{quantity:,}" for quantity in _quantities(stock))) for stock in stocks]
+    return join_sections([*oversold, *unsynced], format_table([headings, *rows], "<<>"))
 
 
 def stock_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
@@ -73,10 +70,10 @@ def _quantities(stock: ProductStock) -> tuple[int, ...]:
     return stock.delivered, stock.sold, stock.ordered, stock.left, sum(stock.lacked)
 
 
-def _format_oversold(stock: ProductStock) -> str:
+def _format_oversold(stock: ProductStock, order_format: str = "order {} of the shop") -> str:
     """List the most recent oversold sales and orders, whose customers may still be waiting."""
     names = [
-        f"receipt {buyer}" if isinstance(buyer, int) else f"order {buyer} of the shop" for buyer, _ in stock.oversold
+        f"receipt {buyer}" if isinstance(buyer, int) else order_format.format(buyer) for buyer, _ in stock.oversold
     ]
     more = f"{len(names) - _OVERSOLD_LISTED_MAX} earlier ones, " if len(names) > _OVERSOLD_LISTED_MAX else ""
     return more + ", ".join(names[-_OVERSOLD_LISTED_MAX:])

@@ -21,8 +21,8 @@ from mesh.commands.inspection import format_time
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
+from mesh.commands.table import join_sections
 from mesh.core.csv_export import encode_csv
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import read_device_certificates
@@ -34,7 +34,7 @@ from mesh.views.lists.staff import cashier_names
 from mesh.views.night.holdings import Holdings, LogExtents
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import Scope, find_scope
-from mesh.views.register.sales import product_names
+from mesh.views.register.sales import format_plain_amount, product_names
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +70,9 @@ class _Source:
 @click.command("takings")
 @source_options
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
-@click.option("--csv", "to_csv", type=FILE, help="Write a row for each device and hour to this file.")
-@click.option("--wristbands", "to_wristbands", type=FILE, help="Write each wristband's current balance to this file.")
-@click.option("--products", "to_products", type=FILE, help="Write sales by product to this file.")
+@click.option("--csv", "to_csv", type=FILE, help="Export takings by device and hour to this CSV file.")
+@click.option("--wristbands", "to_wristbands", type=FILE, help="Export all wristband balances to this CSV file.")
+@click.option("--products", "to_products", type=FILE, help="Export sales by product to this CSV file.")
 @decimal_comma_option
 def show_takings(
     request: ReportRequest,
@@ -82,7 +82,7 @@ def show_takings(
     to_products: Path | None,
     decimal_comma: bool,
 ) -> None:
-    """Show takings by device, hour and product. Works while the service runs.
+    """Show takings by bar, hour, cashier, product and VAT rate. Works while the service runs.
 
     SOURCE is the directory of the ledger or of a device, or the archive of a night.
 
@@ -108,7 +108,7 @@ def show_takings(
                 context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
                 echo(json.dumps(context | takings_report.takings_fields(report, source.cashiers) | finality.fields()))
             else:
-                echo_lines(_text_lines(report, currency, source.cashiers, scope, finality))
+                echo_lines(_text_lines(report, source.config, source.cashiers, scope, finality))
             encode = partial(encode_csv, decimal_comma=decimal_comma)
             for file, rows in (
                 (to_products, takings_report.product_rows(report.products, currency)),
@@ -143,19 +143,18 @@ def _open_source(request: ReportRequest) -> Iterator[_Source]:
 
 
 def _text_lines(
-    report: TakingsReport, currency: Currency, cashiers: Mapping[int, str], scope: Scope, finality: Finality
+    report: TakingsReport, config: VenueConfig, cashiers: Mapping[int, str], scope: Scope, finality: Finality
 ) -> Iterator[str]:
-    if scope.night is not None:
-        yield f"Takings, {scope.title}"
-    yield from takings_report.takings_lines(report, currency, _format_hour)
-    for table in (
-        takings_report.payment_lines(report, currency),
-        takings_report.cashier_lines(report, currency, cashiers),
-        takings_report.product_lines(report.products, currency),
+    money = partial(format_plain_amount, currency=config.currency)
+    return join_sections(
+        [f"Takings for {config.name}, {scope.title}, amounts in {config.currency.code}"],
+        takings_report.takings_lines(report, money, _format_hour),
+        takings_report.payment_lines(report, money),
+        takings_report.deposit_lines(report, money),
+        takings_report.cashier_lines(report, money, cashiers),
+        takings_report.product_lines(report.products, config.currency),
         finality.lines(),
-    ):
-        if lines := list(table):
-            yield from ("", *lines)
+    )
 
 
 @cache

@@ -4,104 +4,110 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, fields
+from functools import partial
 from typing import Final
 
 from gateway.settlement.accounting.takings import ProductTotals, Takings, TakingsReport, sum_takings
+from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
+from mesh.commands.sales_table import format_sales
+from mesh.commands.table import format_section, join_sections
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
-from mesh.entries.payment_methods import takings_columns
-from mesh.shell.service.status_text import truncate
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
-from mesh.views.reports.labels import cashier_label, register_suffixes
+from mesh.views.reports.labels import cashier_label, product_title, rate_title, register_labels
 from mesh.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
 _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "rounding", "top-ups by card")
-_NAME_CHARS: Final = 24
-_LABEL_CHARS: Final = _NAME_CHARS + 6
+REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voids and credits without receipt."
+_SALES_COUNT: Final = "No. of sales"
 
 
-def takings_lines(report: TakingsReport, currency: Currency, format_hour: Callable[[int], str]) -> Iterator[str]:
-    """Yield a line per device, the total, and a line per hour for the whole venue."""
+def takings_lines(report: TakingsReport, money: MoneyFormat, format_hour: Callable[[int], str]) -> Iterable[str]:
+    """Return the takings of each device, and those of the whole venue in each hour."""
     if not report.hours:
-        yield "No sales or top-ups."
-        return
-    headings = _cells(("sold", "refunded", "owed", "top-ups", "payouts"))
-    yield f"{f'amounts in {currency.code}':<{_NAME_CHARS}}{'sales':>6}{headings}"
-    labels = _device_labels(report)
-    for device, takings in report.by_device():
-        yield _line(labels[device.serial], takings, currency)
-    yield _line("all", sum_takings(report.hours.values()), currency)
-    yield ""
-    for start_ms, takings in report.by_hour():
-        yield _line(format_hour(start_ms), takings, currency)
+        return ["No sales or top-ups."]
+    table = partial(format_amounts, money=money, optional=["Voucher sales"], counts=[_SALES_COUNT])
+    devices = [(label, _figures(takings)) for label, takings in _by_label(report)]
+    hours = [(format_hour(start_ms), _figures(takings)) for start_ms, takings in report.by_hour()]
+    notes = ("Note: The number of sales covers all payment methods.", REFUNDS_NOTE)
+    return join_sections(
+        format_section("By bar and till", [*table("Bar or till", devices), *notes]),
+        format_section("By hour", table("Hour", hours)),
+    )
 
 
-def payment_lines(report: TakingsReport, currency: Currency) -> Iterator[str]:
-    """Yield each device's payments other than wristbands, then its deposits and tips. Empty tables are omitted."""
-    devices, labels = list(report.by_device()), _device_labels(report)
-    methods = takings_columns({method for _, takings in devices for method in takings.by_method})
-    paid = [(labels[device.serial], [takings.by_method[method] for method in methods]) for device, takings in devices]
-    if has_payments := any(takings.by_method for _, takings in devices):
-        yield from _table("other payment methods", [method.name.lower() for method in methods], paid, currency)
-    extras = [(labels[device.serial], _extras(takings)[:3]) for device, takings in devices if any(_extras(takings)[:3])]
-    if extras:
-        yield from [""] if has_payments else []
-        yield from _table("deposits and tips", ("charged", "returned", "tips"), extras, currency)
-
-
-def cashier_lines(report: TakingsReport, currency: Currency, names: Mapping[int, str]) -> Iterator[str]:
-    """Yield each cashier's receipts, the refunds among them, and taps without a receipt, if anybody signed in."""
-    cashiers = report.by_cashier()
-    if any(number for _, number in cashiers):
-        rows = [
-            (
-                f"{cashier_label(names, number) or 'nobody signed in'}, {report.devices[serial].name}",
-                (total.top_ups_minor, total.paid_out_minor, total.credits_minor, total.refunds_minor, total.minor),
-            )
-            for (serial, number), total in sorted(cashiers.items())
-        ]
-        headings = ("top-ups", "payouts", "credited", "refunded", "net receipts")
-        yield from _table("cashier", headings, rows, currency)
-
-
-def product_lines(products: ProductTotals, currency: Currency) -> Iterator[str]:
-    """Yield sales by product, largest first, then VAT by rate."""
-    if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
-        return
-    yield f"{'product':<{_NAME_CHARS}}{'number':>6}{_cells(['amount'])}"
-    for name, total in sorted(products.by_name.items(), key=lambda item: (-item[1].gross_minor, item[0])):
-        gross = _cells(amount_cells(total, currency)[:1])
-        yield f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity or '':>6}{gross}"
-    yield ""
-    yield f"{'VAT':<{_NAME_CHARS}}{'rate':>6}{_cells(('amount', 'net', 'VAT'))}"
-    for rate, total in sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0]):
-        label = "none" if rate is None else f"{rate / 100:g} %"
-        yield f"{label:>{_LABEL_CHARS}}{_cells(amount_cells(total, currency))}".rstrip()
-
-
-def _device_labels(report: TakingsReport) -> dict[int, str]:
+def _figures(takings: Takings) -> dict[str, int]:
     return {
-        serial: truncate(report.devices[serial].name, _NAME_CHARS - len(suffix)) + suffix
-        for serial, suffix in register_suffixes(report.devices.values()).items()
+        _SALES_COUNT: takings.sales,
+        "Wristband sales": takings.sold_minor,
+        "Refunds": takings.refunded_minor,
+        "Voucher sales": takings.by_method[PaymentMethod.VOUCHER],
+        "Owed to bar": takings.owed_minor,
+        "Top-ups": takings.topped_up_minor,
+        "Payouts": takings.paid_out_minor,
     }
 
 
-def _table(
-    title: str, headings: Sequence[str], rows: Iterable[tuple[str, Sequence[int]]], currency: Currency
-) -> Iterator[str]:
-    yield f"{title:<{_LABEL_CHARS}}{_cells(headings)}"
-    for label, amounts in rows:
-        yield f"{truncate(label, _LABEL_CHARS):<{_LABEL_CHARS}}{_cells(_format_all(amounts, currency))}"
+def payment_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
+    """Return the sales of each device that took payments other than wristbands."""
+    devices = [(label, takings.by_method) for label, takings in _by_label(report) if takings.by_method]
+    methods = takings_columns({method for _, paid in devices for method in paid})
+    rows = [(label, {PAYMENT_LABELS[method]: paid[method] for method in methods}) for label, paid in devices]
+    return format_section("Sales by other payment methods, less refunds", format_amounts("Bar or till", rows, money))
 
 
-def _line(name: str, takings: Takings, currency: Currency) -> str:
-    amounts = _cells(_format_all(_amounts(takings), currency))
-    return f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{takings.sales:>6,}{amounts}"
+def deposit_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
+    """Return the deposits and tips of each device that has any."""
+    headings = ("Deposits charged", "Deposits returned", "Tips")
+    rows = [
+        (label, dict(zip(headings, amounts, strict=True)))
+        for label, takings in _by_label(report)
+        if any(amounts := (takings.deposits_charged_minor, takings.deposits_returned_minor, takings.tips_minor))
+    ]
+    return format_section("Deposits and tips, all payment methods", format_amounts("Bar or till", rows, money))
 
 
-def _cells(texts: Iterable[str]) -> str:
-    return "".join(f" {text:>12}" for text in texts)
+def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> list[str]:
+    """Return the amounts that each cashier handled, if anybody signed in."""
+    cashiers, labels = report.by_cashier(), register_labels(report.devices.values())
+    if not any(number for _, number in cashiers):
+        return []
+    rows = [
+        (
+            f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}",
+            {
+                "Top-ups": total.top_ups_minor,
+                "Payouts": total.paid_out_minor,
+                "Credits without receipt": total.credits_minor,
+                "Refunds": total.refunds_minor,
+                "Sales less refunds": total.minor,
+            },
+        )
+        for (serial, number), total in sorted(cashiers.items(), key=lambda item: (labels[item[0][0]], item[0]))
+    ]
+    note = "Note: Sales and refunds are those with a receipt, by all payment methods."
+    return format_section("By cashier", [*format_amounts("Cashier", rows, money), note])
+
+
+def product_lines(products: ProductTotals, currency: Currency) -> Iterable[str]:
+    """Return the sales by product, largest first, and by VAT rate."""
+    if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
+        return []
+    by_name = sorted(products.by_name.items(), key=lambda item: (-item[1].gross_minor, item[0]))
+    by_rate = sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
+    names = [(product_title(name), total) for name, total in by_name]
+    rates = [(rate_title(rate), total) for rate, total in by_rate]
+    return join_sections(
+        format_section("By product, all payment methods", format_sales("Product", names, currency)),
+        format_section("By VAT rate, all payment methods", format_sales("Rate", rates, currency, quantities=False)),
+    )
+
+
+def _by_label(report: TakingsReport) -> list[tuple[str, Takings]]:
+    labels = register_labels(report.devices.values())
+    return [(labels[device.serial], takings) for device, takings in report.by_device()]
 
 
 def product_rows(products: ProductTotals, currency: Currency) -> Iterator[Sequence[str | int]]:

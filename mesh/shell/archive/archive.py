@@ -94,9 +94,9 @@ def _require_archivable(holdings: Holdings, report: NightReport, *, allow_incomp
 def _signer_problem(holdings: Holdings) -> str | None:
     signer = holdings.certificate
     if not signer.roles & SIGNING_ROLES:
-        return f"{signer.name!r} may not sign an archive: it is no gateway, manager or settlement service"
+        return f"{signer.name!r} may not sign an archive: it is not a gateway, manager or settlement service"
     if signer.serial in holdings.views.trust.revocations:
-        return f"{signer.name!r} may not sign an archive: the venue has revoked it"
+        return f"{signer.name!r} may not sign an archive: it has been revoked"
     return None
 
 
@@ -209,7 +209,7 @@ def _replay(
         try:
             report = night_report(holdings, manifest.unix_ms, manifest.live_status(signer), manifest.night)
         except NoSuchNight as error:
-            raise BadArchive(f"its entries do not reach night {manifest.night}") from error
+            raise BadArchive(f"it has no entries for night {manifest.night}") from error
         untrusted = tuple(sorted({holdings.geneses[log_id].certificate.name for log_id in holdings.untrusted_from}))
         yield holdings, CheckedArchive(signer, report, total, holdings.entries, len(manifest.withheld), untrusted)
 
@@ -238,7 +238,7 @@ def _compare_reports(stated: dict[str, Any], computed: dict[str, Any]) -> None:
     different += _compare_cases(stated, computed)
     if different:
         raise BadArchive(
-            f"its report differs from its entries in: {', '.join(different)}. By the entries: {computed['verdict']}"
+            f"its report differs from its entries in: {', '.join(different)}. Recomputed result: {computed['verdict']}"
         )
 
 

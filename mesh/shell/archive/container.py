@@ -70,7 +70,7 @@ def open_signed_zip(path: Path, root: VenueRoot) -> Iterator[tuple[ZipFile, Devi
                 _check_members(archive)
                 yield archive, signer
         except _ZIP_ERRORS as error:
-            raise BadArchive(f"its signer wrote a malformed ZIP file ({error})") from error
+            raise BadArchive(f"it is a malformed ZIP file ({error})") from error
         except OSError as error:
             raise StorageError(f"{path} cannot be read: {error.strerror}; try another copy") from error
 
@@ -135,4 +135,4 @@ def _check_members(archive: ZipFile) -> None:
     if len({member.filename for member in members}) != len(members):
         raise BadArchive("it contains two files with the same name")
     if any(one.compress_type not in {ZIP_STORED, ZIP_DEFLATED} or one.flag_bits & _ENCRYPTED for one in members):
-        raise BadArchive("it contains a file that is encrypted, or compressed with another method than deflate")
+        raise BadArchive("it contains a file that is encrypted, or uses an unsupported compression method")

@@ -78,7 +78,7 @@ class ArchiveHoldings:
                 raise BadArchive(f"log {log_id.hex()} is invalid: {error}") from error
             after_log()
         if not all(one in self.geneses and self.geneses[one].lane is Lane.CONTROL for one in self._withheld):
-            raise BadArchive("it withholds an entry that belongs to none of its control logs")
+            raise BadArchive("its manifest lists a withheld entry that is in none of its control logs")
         self.untrusted_from = {one: seq for one, seq in self.untrusted_from.items() if one in self.geneses}
         for log_id, from_seq in self.untrusted_from.items():
             self.views.contest(log_id, self.geneses[log_id], from_seq)
@@ -122,7 +122,7 @@ class ArchiveHoldings:
         vouched = {(link.seq - 1, link.prev) for link in links} if unsigned else set()
         for link in unsigned:
             if (link.seq, link.id) not in vouched:
-                raise BadArchive(f"the signature of its entry {link.seq} is wrong")
+                raise BadArchive(f"its entry {link.seq} has a bad signature")
             self._distrust(log_id, link.seq)
         attached, held_seq = {NO_PREV: -1}, -1
         for link in sorted(links):

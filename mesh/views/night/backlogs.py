@@ -16,7 +16,7 @@ from mesh.views.wristbands.number import wristband_number
 _NOUNS: Final[Mapping[str, str]] = {
     UpdateType.BLOCK: "wristband block",
     UpdateType.REVOCATION: "revocation",
-    UpdateType.FORK: "fork proof",
+    UpdateType.FORK: "device fork alert",
     UpdateType.DECISION: "case decision",
     UpdateType.REISSUE: "wristband replacement",
 }
@@ -50,7 +50,7 @@ def _problem(backlog: ZoneBacklog) -> Problem | None:
     updates = [update for update in backlog.updates if update.is_whole_zone]
     if backlog.zone is None or not updates:
         return None
-    text = f"Zone {backlog.zone} is not known to have {describe_updates(updates)}."
+    text = f"Zone {backlog.zone} has not confirmed receiving {describe_updates(updates)}."
     if any(update.wristband is not None for update in updates):
         text += " A blocked wristband may still pay there."
     remedy = f"Send a courier to {backlog.zone} and back."

@@ -11,7 +11,7 @@ from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
 from mesh.views.night.wording import Wording
 
-SETTLE: Final = "Keep a gateway running, and check its uplink."
+SETTLE: Final = "Keep a gateway running, and check its connection to the settlement service."
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,8 @@ class BarDescription:
             case DeviceState.RETIRED:
                 text = f"{self._name} is retired, but has not closed night {self.night}{self._at_least}."
                 write_off = self.remedies.write_off([part.device], None)
-                return self._blocking("retired", text, f"If it can still be started, close it. Otherwise {write_off}")
+                remedy = f"If it still works, start it and close the night. Otherwise {write_off}"
+                return self._blocking("retired", text, remedy)
             case DeviceState.SILENT if not self.awaits_courier:
                 return self._silent()
             case DeviceState.ACTIVE if part.current_night > self.night:
@@ -76,9 +77,9 @@ class BarDescription:
         if (problem := self.problem()) is not None and (self.progress.is_complete or problem.code != "written_off"):
             return problem.remedy
         if self.progress.state is DeviceState.NOT_OPENED:
-            return f"Start and close it. If it is not in use, {self._write_off}"
+            return f"Start it and close the night. If it is not in use, {self._write_off}"
         if self.awaits_courier:
-            return f"Send a courier there after it has closed. {self._close()}"
+            return f"Send a courier there once it has closed. {self._close()}"
         if self.progress.state in OPEN_STATES:
             return self._close()
         return SETTLE if self.progress.unsettled_entries else None
@@ -88,41 +89,40 @@ class BarDescription:
         part = self.progress.part
         close_for = self.remedies.close_for(part.device, self.night)
         if part.current_night > self.night:
-            return f"Its next close covers this night too. To complete it sooner, {close_for}"
+            return f"Closing its current night will close this one too. To do that now, {close_for}"
         if not part.numbers_nights:
-            return f"It runs an earlier release. When it has stopped selling and has synced, {close_for}"
+            return f"It runs an older version. When it has stopped selling and has synced, {close_for}"
         if part.close is None and part.is_reopened:
-            return "When it has stopped selling, type 'close' there again."
+            return "When it has stopped selling, close the night there again (type 'close')."
         if 0 < part.current_night < self.night and part.has_opened and not part.spans:
             return f"It is still in night {part.current_night}: type 'close' there, and again at the end of this night."
-        return "At the end of the night, type 'close' there."
+        return "When it has stopped selling, close the night there (type 'close')."
 
     def _silent(self) -> Problem:
         part, heard_ms = self.progress.part, self.presence.heard_ms
         if heard_ms is None:
-            text = f"{self._name} has never been heard from{self._at_least}.{self._reached}"
-            return self._blocking(
-                "silent", text, f"Send someone there with a phone. If it is unused, {self._write_off}"
-            )
+            text = f"{self._name} has made no contact yet{self._at_least}.{self._reached}"
+            return self._blocking("silent", text, f"Send a courier there. If it is unused, {self._write_off}")
         reopened = " It has sold since it closed." if part.is_reopened else ""
-        text = f"{self._name} is silent since {self.wording.clock(heard_ms)}{self._at_least}.{reopened}{self._reached}"
+        since = self.wording.clock(heard_ms)
+        text = f"{self._name} has been silent since {since}{self._at_least}.{reopened}{self._reached}"
         if (due_ms := self.presence.courier_due_ms) is not None and not self.presence.awaits_courier:
             text += f" A courier was due by {self.wording.clock(due_ms)}."
         if not part.numbers_nights or part.current_night > self.night:
             return self._blocking("silent", text, f"Check its power and its connection. {self._close()}")
-        remedy = f"Check its power, send someone there with a phone, and close it. If it is lost, {self._write_off}"
+        remedy = f"Check its power, close the night there, and send a courier. If it is lost, {self._write_off}"
         return self._blocking("silent", text, remedy)
 
     def _lacking(self) -> Problem:
         state, missing = self.progress.state, self.progress.missing_entries
         if missing:
-            text = f"{self._name} is {state}, but {_entries(missing)} not arrived{self._at_least}.{self._reached}"
-            remedy = f"Connect it, or send someone there with a phone. If the entries are lost, {self._write_off}"
+            text = f"{self._name} is {state}, but {_entries(missing)} not synced{self._at_least}.{self._reached}"
+            remedy = f"Connect it, or send a courier there. If the entries are lost, {self._write_off}"
             return self._blocking("entries_missing", text, remedy)
         if self.progress.is_forked:
-            text = f"{self._name} has closed, but one of its logs has a fork{self._at_least}."
+            text = f"{self._name} has closed, but its log has conflicting entries (a fork){self._at_least}."
             return self._blocking("log_without_end", text, f"Stop any copy of it, and {self._write_off}")
-        text = f"{self._name} has closed, but there are signs of payments there that have not arrived{self._at_least}."
+        text = f"{self._name} has closed, but some of its payments appear not to have synced{self._at_least}."
         remedy = f"Connect it, and close it again if it has sold since. If the entries are lost, {self._write_off}"
         return self._blocking("entries_missing", text, remedy)
 
@@ -160,14 +160,14 @@ class BarDescription:
     @property
     def _reached(self) -> str:
         contact = self.presence.reached_by
-        return "" if contact is None else f" Last reached by {contact.name} at {self.wording.clock(contact.time_ms)}."
+        return "" if contact is None else f" Last contact: {contact.name} at {self.wording.clock(contact.time_ms)}."
 
 
 def unsettled_problems(bars: Iterable[SellingDevice]) -> Iterator[Problem]:
     """Yield one problem for all bars that have finished, but whose entries the ledger has not acknowledged."""
     if waiting := [bar for bar in bars if bar.unsettled_entries and bar.state not in OPEN_STATES]:
         subject = waiting[0].name if len(waiting) == 1 else f"{len(waiting)} bars"
-        text = f"From {subject}, {_entries(sum(bar.unsettled_entries for bar in waiting))} not reached the ledger."
+        text = f"{subject}: {_entries(sum(bar.unsettled_entries for bar in waiting))} not been settled yet."
         amount = sum(bar.money.unsettled_minor for bar in waiting)
         yield Problem("unsettled", Severity.BLOCKING, subject, text, SETTLE, amount or None)
 

@@ -16,8 +16,8 @@ from mesh.views.night.wording import Wording
 LISTED_MAX: Final = 5
 """The most drawers that get a problem of their own, for each kind of problem. The others share one."""
 
-_RECOUNT: Final = "Count it again, and compare the Z report's payouts and withdrawals with the cashier's notes."
-_COUNT: Final = "Count the cash, and type 'count' with the amount there."
+_RECOUNT: Final = "Recount the cash, and compare the Z report's payouts and cash out with the cashier's notes."
+_COUNT: Final = "Count the cash, and enter the amount at that register (type 'count AMOUNT')."
 
 
 class DrawerShift(NamedTuple):
@@ -76,7 +76,7 @@ def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: 
             "drawer_difference",
             Severity.WARNING,
             drawer.device,
-            f"The drawer of {drawer.device} is {wording.money(abs(amount))} {'short' if amount < 0 else 'over'} "
+            f"The cash drawer at {drawer.device} is {wording.money(abs(amount))} {'short' if amount < 0 else 'over'} "
             f"(Z {drawer.z}).",
             _RECOUNT,
             amount,
@@ -89,7 +89,7 @@ def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: 
             "drawer_not_counted",
             Severity.WARNING,
             drawer.device,
-            f"{drawer.device} has closed, but its drawer is not counted. It should hold "
+            f"{drawer.device} has closed, but its cash drawer has not been counted. Expected: "
             f"{wording.money(drawer.expected_minor)}.",
             _COUNT,
             drawer.expected_minor,
@@ -98,7 +98,7 @@ def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: 
         if drawer.z is None and drawer.serial in closed
     ]
     yield from _largest(differences, "are short or over", wording)
-    yield from _largest(uncounted, "of closed bars are not counted", wording)
+    yield from _largest(uncounted, "at closed bars have not been counted", wording)
 
 
 def _largest(problems: Sequence[Problem], predicate: str, wording: Wording) -> Iterator[Problem]:
@@ -107,5 +107,5 @@ def _largest(problems: Sequence[Problem], predicate: str, wording: Wording) -> I
     yield from ordered[:listed]
     if rest := ordered[listed:]:
         subject, amount = f"{len(rest)} more drawers", sum(problem.amount_minor or 0 for problem in rest)
-        text = f"{subject} {predicate}, {wording.money(amount)} in total. The list of drawers has them."
+        text = f"{subject} {predicate}, {wording.money(amount)} in total. See the list of cash drawers."
         yield Problem(rest[0].code, Severity.WARNING, subject, text, rest[0].remedy, amount)

@@ -105,21 +105,21 @@ def _describe(
         case FaultCode.BACKEND_WARNING:
             return f"The backend {fault.detail} may not have stored everything that {name} delivered.", status
         case FaultCode.DISK_FULL:
-            effect = "It takes no orders" if sells else "It stops when a write fails"
+            effect = "It cannot take orders" if sells else "It will stop if a write fails"
             return f"The disk of {name} is full ({amount:,} MiB free). {effect}.", _free_space(name)
         case FaultCode.DISK_LOW:
             return f"The disk of {name} is almost full ({amount:,} MiB free).", _free_space(name)
         case FaultCode.DISK_SLOW:
-            text = f"The disk of {name} is too slow{', so it takes no orders' if sells else ''}."
+            text = f"The disk of {name} is too slow{', so it cannot take orders' if sells else ''}."
             return text, f"If this lasts, the disk is failing: replace {name}, and keep its storage."
         case FaultCode.FISCAL_DEADLINE if amount - offset_ms > wording.now_ms:
             deadline = wording.clock(amount - offset_ms)
             return f"{name} stops taking orders at {deadline} unless its sales reach the fiscal API.", reconnect
         case FaultCode.FISCAL_DEADLINE | FaultCode.FISCAL_EXPIRED:
-            return f"{name} takes no orders: its sales have missed the deadline for the fiscal API.", reconnect
+            return f"{name} cannot take orders: its sales have missed the deadline for the fiscal API.", reconnect
         case FaultCode.FISCAL_STOPPED:
             text = f"The fiscal agent has stopped sending the sales of {name}."
-            return text, "Look up the cause in the fiscal agent's status, at the settlement service."
+            return text, "For the cause, run 'tapmesh fiscal status' on the settlement service's machine."
         case _:
             return f"{name} reports a fault that this version of tapmesh does not know: {fault.code}.", status
 
@@ -137,8 +137,9 @@ def _describe_quota(usage: Usage) -> tuple[str, str] | None:
     if is_telemetry:
         text += " It sends no heartbeats" + (", and cannot report faults." if usage.is_exceeded else ".")
     elif usage.is_exceeded:
-        text += " Other devices refuse its further entries."
+        text += " Other devices reject its new entries."
         return text, f"Stop {name} and keep its directory. Then revoke it at the office, and enrol a replacement."
     elif usage.lane is Lane.MONEY:
-        text += " It takes no orders." if share >= QUOTA_STOP_SHARE else f" It stops selling at {QUOTA_STOP_SHARE:.0%}."
+        has_stopped = share >= QUOTA_STOP_SHARE
+        text += " It cannot take orders." if has_stopped else f" It stops selling at {QUOTA_STOP_SHARE:.0%}."
     return text, f"Avoid restarting {name}. For a new quota, let it sync, retire it, and enrol it in a new directory."

@@ -17,18 +17,18 @@ from mesh.views.wristbands.number import wristband_number
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""
 
-_DECIDE: Final = "Let a manager resolve the case. To find it, run at the office: tapmesh cases list"
+_DECIDE: Final = "A manager must resolve the case. To find it, run at the office: tapmesh cases list"
 _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.DOUBLE_SPEND: _DECIDE,
-    LossReason.REPLACED_WRISTBAND: "The bar is paid. Readers decline such a wristband once they learn of the reissue.",
+    LossReason.REPLACED_WRISTBAND: "The bar is still paid. Readers decline the old wristband once they have synced.",
     LossReason.REISSUED_TWICE: _DECIDE,
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
-    LossReason.UNEXPLAINED: "Look for an aborted top-up on that wristband, and compare that till's drawer.",
-    LossReason.MISSING_ENTRIES: "Bring in the tills that are missing. This clears when their entries arrive.",
-    LossReason.REVOKED_DEVICE: "No guest is charged. Decide whether the bar is to be paid for these taps.",
-    LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and verify its logs.",
-    LossReason.UNFINISHED_TAP: "Start that reader, and hold the wristband to it. Until then nothing is posted.",
-    LossReason.VOUCHER_USED_TWICE: "Both sales stand, and the venue pays both bars, as the settlement report shows.",
+    LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
+    LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",
+    LossReason.REVOKED_DEVICE: "No guest is charged. Decide whether to pay the bar for these taps.",
+    LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify'.",
+    LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
+    LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
 _HEADINGS: Final[Mapping[str, str]] = {
     LossAccount.LOSS: "is lost",

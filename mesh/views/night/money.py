@@ -213,8 +213,8 @@ def _unattributed_problems(
     if names := [name for name, amount in amounts.most_common() if amount]:
         subject = names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
         text = (
-            f"Wristbands show at least {wording.money(amounts.total())} in series of taps whose entries have not "
-            f"arrived. The last tap of each was at {subject}."
+            f"Wristbands show at least {wording.money(amounts.total())} in taps that have not synced. "
+            f"They were last tapped at {subject}."
         )
-        remedy = "Bring in the bars that are missing. This clears when their entries arrive."
+        remedy = "Connect the bars that have not synced, or send a courier. This then clears."
         yield Problem("missing_taps", Severity.WARNING, subject, text, remedy, amounts.total())

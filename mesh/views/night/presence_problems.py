@@ -50,11 +50,13 @@ def _gateway_problems(
         name, heard_ms, since_ms = gateway.name, gateway.presence.heard_ms, gateway.uplink_down_since_ms
         if _is_running(gateway.presence) and gateway.uplink_up is False:
             since = "" if since_ms is None else f" since {wording.clock(since_ms)}"
-            text = f"{name} has not reached the settlement service{since}. Sales are kept until it does."
+            text = f"{name} has been unable to upload to the settlement service{since}. Sales stay queued."
             remedy = f"Check the internet connection of {name}, and that the settlement service is running."
             yield Problem("uplink_down", severity, name, text, remedy)
         elif not _is_running(gateway.presence) and int(gateway.serial) not in reported_elsewhere:
-            state = "has never made contact" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
+            state = (
+                "has made no contact yet" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
+            )
             remedy = f"Check the power and the network of {name}, and that its program is running."
             yield Problem("gateway_silent", severity, name, f"The gateway {name} {state}.", remedy)
 
@@ -77,13 +79,16 @@ def _observer_problem(
         effect += f" Last contact with another device: {wording.clock(last_ms)}."
     if live is None:
         code, text = "observer_stopped", f"{own.name} is not running, {effect}"
-        remedy = "Start its program, or ask on a running gateway."
+        remedy = "Start it, or get this report from a running gateway."
     elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
         code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
-        remedy = "Check its network, or ask on another device. The bars may be selling."
+        remedy = "Check its network, or get this report from another device. The bars may still be selling."
     elif catch_up := live.get("catch_up"):
-        code, text = "observer_behind", f"{own.name} is catching up ({catch_up['percent']}%), so this report is old."
-        remedy = "Wait until it has caught up."
+        code, text = (
+            "observer_behind",
+            f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current.",
+        )
+        remedy = "Wait until it is up to date."
     else:
         return None
     return Problem(code, Severity.WARNING, own.name, text, remedy)
@@ -108,7 +113,7 @@ def _no_recent_contact(holdings: Holdings, section: PresenceSection, wording: Wo
     last_ms = _last_contact_ms(bars, wording)
     if last_ms is None or wording.now_ms - last_ms <= RECENT_MS or any(map(_is_running, bars)):
         return None
-    text = f"{own.name} has had no update from any bar since {wording.clock(last_ms)}. Later sales would not show here."
+    text = f"{own.name} has had no update from any bar since {wording.clock(last_ms)}. Any later sales are not shown."
     remedy = "If the bars are open again, check their network. Otherwise there is nothing to do."
     return Problem("no_recent_contact", Severity.WARNING, own.name, text, remedy)
 
@@ -130,7 +135,7 @@ def _clones(holdings: Holdings) -> Iterator[Problem]:
 def _clock_problems(names: Sequence[str]) -> Iterator[Problem]:
     if names:
         listed = ", ".join(names[:_NAMES_MAX]) + (f" and {len(names) - _NAMES_MAX} more" if names[_NAMES_MAX:] else "")
-        text = f"The time on {listed} differs from that of the other devices. No money is affected."
+        text = f"The clock on {listed} differs from those of the other devices. No money is affected."
         subject = names[0] if len(names) == 1 else f"{len(names)} devices"
         yield Problem(
             "wrong_clock", Severity.WARNING, subject, text, "Compare the clocks, and set those that are wrong."

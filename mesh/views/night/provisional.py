@@ -48,7 +48,7 @@ class Finality:
             names[WaitReason.NOT_SETTLED].append("a manager's decision")
         reasons = "; ".join(f"{reason.replace('_', ' ')}: {', '.join(names[reason])}" for reason in names)
         if self.is_provisional:
-            yield f"This report is provisional ({reasons or 'no bar is known to have closed'}). See 'tapmesh night'."
+            yield f"This report is provisional ({reasons or 'no bars found'}). See 'tapmesh night'."
 
     def fields(self) -> dict[str, bool | list[dict[str, str]]]:
         """Return the keys that a JSON report includes."""

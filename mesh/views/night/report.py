@@ -319,7 +319,7 @@ class NightReport:
     """The number of the night, from 1."""
     is_complete: bool
     verdict: str
-    """A headline, such as "39 of 40 bars are in"."""
+    """A headline, such as "39 of 40 bars are accounted for"."""
     unix_ms: int
     observer: Observer
     earlier_nights: tuple[EarlierNight, ...]

@@ -27,11 +27,11 @@ def select_night(nights: Sequence[Night], choice: NightChoice) -> Night:
     """Return the chosen night, or raise :class:`NoSuchNight`."""
     if choice == CORRECTIONS:
         if not nights[-1].is_corrections:
-            raise NoSuchNight("there are no corrections: nothing is known to have been recorded after the event ended")
+            raise NoSuchNight("there are no corrections: no transaction after the end of the event has synced")
         return nights[-1]
     if not 1 <= choice <= len(nights):
         latest = sum(not night.is_corrections for night in nights)
-        raise NoSuchNight(f"night {choice} has not begun: the latest night known here is night {latest}")
+        raise NoSuchNight(f"night {choice} has not begun: the latest is night {latest}")
     return nights[choice - 1]
 
 

@@ -34,18 +34,18 @@ class Verdict:
         """`by_courier` of the silent bars count as open, because their next courier is not due yet."""
         devices, night = self.progress.devices, self.progress.night
         if not devices:
-            return "No bar is known here"
+            return "No bars found"
         if not all(device.is_complete for device in devices):
             return _count_bars(devices, by_courier)
         if not all(one.is_complete for one in self.earlier):
             return "An earlier night is incomplete"
         if not self.is_complete:
-            return "The ledger lacks a manager's decision" if self._is_deciding else "A correction is not in the ledger"
-        return "All corrections are in" if night.is_corrections else f"Night {night.number} is complete"
+            return "A manager's decision is not settled" if self._is_deciding else "A correction is not settled"
+        return "All corrections are settled" if night.is_corrections else f"Night {night.number} is complete"
 
     def problems(self, wording: Wording, remedies: Remedies) -> Iterator[Problem]:
         if not self.progress.devices:
-            text = "This device knows of no reader or till."
+            text = "This device has no record of any reader or till."
             yield Problem("no_bars", Severity.BLOCKING, "", text, f"Enrol them, and {remedies.publish()}")
         for number in (one.night.number for one in self.earlier if not one.is_complete):
             text, remedy = f"Night {number} is still incomplete.", f"To see why, {remedies.show(number)}"
@@ -65,9 +65,7 @@ class Verdict:
     def _corrections(self, remedies: Remedies) -> Iterator[Problem]:
         for one in self.later:
             is_in, subject = all(device.is_complete for device in one.devices), _names(one.devices, remedies)
-            text = (
-                f"{subject} recorded corrections after the event{'' if is_in else ', which are not all in the ledger'}."
-            )
+            text = f"{subject} recorded corrections after the event{'' if is_in else ', and some are not settled'}."
             severity = Severity.WARNING if is_in else Severity.BLOCKING
             yield Problem("corrections", severity, subject, text, f"To see them, {remedies.show(one.night.number)}")
 
@@ -76,12 +74,12 @@ class Verdict:
         number = self.progress.night.number
         if unopened := [one for one in self.progress.devices if one.state is DeviceState.NOT_OPENED]:
             subject, verb = _names(unopened, remedies), "has" if len(unopened) == 1 else "have"
-            text = f"{subject} closed night {number - 1}, and {verb} not been heard to open night {number}."
+            text = f"{subject} closed night {number - 1}, and {verb} not reported opening night {number}."
             write_off = remedies.write_off((one.part.device for one in unopened), number)
-            remedy = f"Start and close each bar that is in use. For the others, {write_off}"
+            remedy = f"Start each bar that is in use, and close the night there. For the others, {write_off}"
             yield Problem("not_opened", Severity.BLOCKING, subject, text, remedy)
             if 2 * len(unopened) >= len(self.progress.devices):
-                text = f"Night {number} may be only late business."
+                text = f"Night {number} may have been started by a late sale or payout."
                 remedy = f"If the event ended with night {number - 1}, {remedies.end_event(number - 1)}"
                 yield Problem("late_business", Severity.WARNING, f"night {number}", text, remedy)
 
@@ -105,8 +103,8 @@ class Verdict:
         early = [one for ms, one in closed if last_ms - ms >= CLOSES_APART_MS and one.part.current_night <= number]
         if early:
             subject, hours = _names(early, remedies), CLOSES_APART_MS // 3_600_000
-            text = f"{subject} closed more than {hours} hours before the last close, at {wording.clock(last_ms)}."
-            remedy = "Check that nothing was sold there since. If it was, connect the reader and close it again."
+            text = f"{subject} closed more than {hours} hours before the last bar did, at {wording.clock(last_ms)}."
+            remedy = "If anything was sold there since, connect the reader and close the night again."
             yield Problem("closes_apart", Severity.WARNING, subject, text, remedy)
 
 
@@ -114,7 +112,7 @@ def _count_bars(devices: Sequence[DeviceProgress], by_courier: int) -> str:
     total, states = len(devices), Counter(device.state for device in devices)
     states.update({DeviceState.SILENT: -by_courier, DeviceState.ACTIVE: by_courier})
     if states[DeviceState.CLOSED] or not states[DeviceState.ACTIVE]:
-        number, predicate = sum(device.is_complete for device in devices), "in"
+        number, predicate = sum(device.is_complete for device in devices), "accounted for"
     elif states[DeviceState.SILENT]:
         number, predicate = states[DeviceState.SILENT], "silent"
     else:

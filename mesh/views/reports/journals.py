@@ -151,8 +151,8 @@ def _select_registers(source: JournalSource, name: str | None) -> list[DeviceCer
         return selected
     known = ", ".join(sorted({repr(seller.name) for seller in sellers})) or "none"
     raise UnknownRegister(
-        f"no log of a register named {name!r} is stored in {source.name} (known registers: {known}). If it has made "
-        "sales, they have not been replicated here yet: run this on the register itself"
+        f"no register named {name!r} was found in {source.name} (known registers: {known}). If it has sales that "
+        "are not synced yet, run this on the register itself"
     )
 
 

@@ -1,4 +1,4 @@
-"""The names under which reports list registers and cashiers."""
+"""The names under which reports list registers, cashiers, products and losses."""
 
 from __future__ import annotations
 
@@ -7,12 +7,29 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.views.register.sales import OPEN_AMOUNT_LABEL
+from mesh.views.wristbands.losses import LossAccount
 
+CREDITS_LABEL: Final = "refunds without a receipt"
+UNPOSTED_LABEL: Final = "taps that are not posted"
+LOSS_LABELS: Final[Mapping[str, str]] = {
+    LossAccount.LOSS: "Loss",
+    LossAccount.SUSPENSE: "In suspense",
+    LossAccount.BORNE_BY_VENUE: "Reimbursed by the venue",
+    LossAccount.UNPOSTED: "Possible loss",
+}
+_PRODUCT_TITLES: Final = {
+    OPEN_AMOUNT_LABEL: "Custom amounts",
+    CREDITS_LABEL: "Credits without receipt",
+    UNPOSTED_LABEL: "Taps not posted",
+    "deposit": "Deposits",
+    "tip": "Tips",
+}
 _FINGERPRINT_CHARS: Final = 4
 
 
-def register_suffixes(registers: Collection[DeviceCertificate]) -> dict[int, str]:
-    """Return, by serial, the text that tells a register from others with its name. It is usually empty."""
+def register_labels(registers: Collection[DeviceCertificate]) -> dict[int, str]:
+    """Return, by serial, each register's name, with a suffix if others have or had that name."""
     uses = Counter((one.name, one.receipt_series) for one in registers)
 
     def suffix(register: DeviceCertificate) -> str:
@@ -20,9 +37,19 @@ def register_suffixes(registers: Collection[DeviceCertificate]) -> dict[int, str
             return f" ({register.fingerprint[:_FINGERPRINT_CHARS]})"
         return "" if register.receipt_series == 1 else f" (series {register.receipt_series})"
 
-    return {register.serial: suffix(register) for register in registers}
+    return {register.serial: register.name + suffix(register) for register in registers}
 
 
 def cashier_label(names: Mapping[int, str], number: int) -> str:
     """Return a cashier's name, or else the number: an archive has no staff list. Empty if nobody had signed in."""
     return names.get(number) or (f"Cashier {number}" if number else "")
+
+
+def product_title(label: str) -> str:
+    """Return the name of a product row in a text report. JSON and CSV keep the labels that were released."""
+    return _PRODUCT_TITLES.get(label, label)
+
+
+def rate_title(rate: int | None) -> str:
+    """Return the name of a VAT rate, which is given in hundredths of a percent."""
+    return "No VAT stated" if rate is None else f"{rate / 100:g} %"

@@ -106,7 +106,7 @@ def check_takings_by_cashier_and_vat_rate(outcome):
     rates = re.findall(rf"(?m)^ +([\d.]+) % +({AMOUNT}) +{AMOUNT} +({AMOUNT})$", text)
     found = line_totals((round(100 * float(rate)), 0, cents(gross), cents(vat)) for rate, gross, vat in rates)
     assert found == line_totals((line.rate, 0, line.gross, line.vat) for line in tally.lines if line.rate is not None)
-    if rows := re.findall(rf"(?m)^(\w+)(?: signed in)?, (.+?)((?: +{AMOUNT}){{5}})$", text):
+    if rows := re.findall(rf"(?m)^  (\w+), (.+?)((?: +{AMOUNT}){{5}})$", text.replace("Not signed in", "nobody")):
         found = add_up(
             ((name, bar, column), cents(amount))
             for name, bar, amounts in rows

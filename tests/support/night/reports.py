@@ -115,7 +115,9 @@ def troubled_night():
 def complete_night():
     report = troubled_night()
     devices = tuple(bar(device.name, device.presence.zone, DeviceState.CLOSED) for device in report.devices)
-    return replace(report, is_complete=True, verdict="All 6 bars are in", problems=(), devices=devices, backlogs=())
+    return replace(
+        report, is_complete=True, verdict="All 6 bars are accounted for", problems=(), devices=devices, backlogs=()
+    )
 
 
 def festival_night(bar_name="Bar {}", zone_name="Field {}"):
@@ -134,7 +136,7 @@ def festival_night(bar_name="Bar {}", zone_name="Field {}"):
     silent = [silence(device) for device in devices if device.state is DeviceState.SILENT]
     return replace(
         report,
-        verdict="60 of 200 bars are in",
+        verdict="60 of 200 bars are accounted for",
         problems=(*silent, *report.problems[3:], *report.problems[5:] * 29),
         devices=tuple(devices),
         gateways=(Gateway("Gateway", "Gateway", Presence(True, NOW_MS, zone_name.format(4)), True, None, 0),),

@@ -22,10 +22,12 @@ from mesh.entries.heartbeat import Heartbeat
 from mesh.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.shell.service.night import read_night
+from mesh.shell.service.status_text import format_duration
 from mesh.shell.storage import stored_finality
 from tests.support.factory import NOON_MS, Wristband
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.programs import eventually
+from tests.support.settlement.report_text import section
 
 
 @pytest.fixture
@@ -117,8 +119,18 @@ def test_losses_have_reasons_and_sum_to_their_accounts(event):
         ("loss", "replaced_wristband", report["accounts"]["loss"]),
         ("suspense", "missing_entries", report["accounts"]["suspense"]),
     ]
-    line = f"loss of EUR 7.50, wristband {report['losses'][0]['wristband']} at Bar F: a lost wristband was used"
-    assert line in tapmesh("settlement", "show", "--dir", ledger)
+    text = tapmesh("settlement", "show", "--dir", ledger)
+    *cells, reason = section(text, "Losses")[1]
+    assert cells == [report["losses"][0]["wristband"], "Bar F", "Loss", "7.50"]
+    assert reason.startswith("a lost wristband was used")
+    assert section(text, "Wristband money") == [
+        ["Top-ups less payouts", "50.00"],
+        ["+ Spent beyond the balance (lost)", "7.50"],
+        ["+ In suspense", "4.00"],
+        ["- Wristband sales less refunds", "26.50"],
+        ["= Owed to guests", "35.00"],
+        ["The ledger balances."],
+    ]
 
 
 def test_idle_devices_are_told_from_dead_ones(event):
@@ -128,17 +140,19 @@ def test_idle_devices_are_told_from_dead_ones(event):
         telemetry.time_ms = now_ms - 300_000
         telemetry.append(Kind.HEARTBEAT, Heartbeat(600, "main").encode())
 
-    def headings(contacts):
+    def rows(contacts):
         with closing(SqliteLedger(event.upload() / DATABASE_FILE, event.venue.root, read_only=True)) as ledger:
             lines = list(format_ledger(ledger, now_ms, contacts))
-        return {line.strip(): lines[at - 1].split(";")[0] for at, line in enumerate(lines) if "heard of:" in line}
+        return [cells for title in ("Gateways", "Bars not closed") for cells in section(lines, title) if cells[1:]]
 
-    assert headings({gate: now_ms - 2000}) == {
-        "Gate, last heard of: 00:00:02 ago": "running gateways:",
-        "Till, last heard of: 00:59:57 ago": "not closed and silent",
-        "Bar F, last heard of: 00:05:00 ago": "not closed, but running:",
-    }
-    assert headings({gate: now_ms - 20_000})["Gate, last heard of: 00:00:20 ago"] == "silent gateways"
+    assert rows({gate: now_ms - 2000}) == [
+        ["Gateway", "Status", "Last update"],
+        ["Gate", "Running", f"{format_duration(2)} ago"],
+        ["Bar", "Status", "Last update"],
+        ["Till", "Silent", f"{format_duration(3597)} ago"],
+        ["Bar F", "Running", f"{format_duration(300)} ago"],
+    ]
+    assert rows({gate: now_ms - 20_000})[1] == ["Gate", "Silent", f"{format_duration(20)} ago"]
 
 
 async def test_contacts_are_saved_in_the_background_and_survive_a_restart(tmp_path, autojump_clock):

@@ -68,7 +68,7 @@ def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(e
     event.acknowledge(without=[event.bar])
     gate = event.replica(without=[event.bar])
     error = tapmesh("night", "close", gate, code=2)
-    assert "Bar F has never been heard from" in error and "--incomplete" in error
+    assert "Bar F has made no contact yet" in error and "--incomplete" in error
     assert not [*event.directory.glob("*night*")]
 
     assert "INCOMPLETE" in tapmesh("night", "close", "--dir", gate, "--incomplete")
@@ -79,7 +79,7 @@ def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(e
         assert [end.body.night for end in holdings.views.closes.night_ends()] == [1]
 
     event.close(event.bar)
-    assert "not reached the ledger" in tapmesh("night", "close", event.replica(), code=2)
+    assert "not been settled" in tapmesh("night", "close", event.replica(), code=2)
     event.acknowledge()
     tapmesh("night", "close", event.replica())
     checked = event.verify("night-1.zip")
@@ -144,21 +144,21 @@ def test_signer_cannot_misstate_the_entries(event, archive):
     for changes, cause in (
         ({bar: genesis}, "differs from its entries in: is_complete"),
         ({bar: None}, "differs from its entries in: is_complete"),
-        ({bar: genesis + bad_signature}, "the signature of its entry 1 is wrong"),
+        ({bar: genesis + bad_signature}, "its entry 1 has a bad signature"),
         ({bar: genesis + sale + sale}, "an entry twice"),
         ({bar: sale}, "begins with a genesis"),
         ({bar: files[log_member(event.till.log_id)]}, "belongs to another log"),
         ({bar: genesis + b"00" * 40_000 + b"\n"}, "not a hexadecimal entry"),
         ({bar: b""}, "empty"),
         ({log_member(foreign.log_id): foreign.entries[0].hex() + "\n"}, "is invalid"),
-        ({bar: genesis, "manifest.json": json.dumps({**manifest, "withheld": [hidden]})}, "withholds"),
+        ({bar: genesis, "manifest.json": json.dumps({**manifest, "withheld": [hidden]})}, "withheld entry"),
         ({"report.json": json.dumps({**report, "money": {**report["money"], "in_ledger_minor": 1}})}, "in: money"),
         ({"report.json": json.dumps({**report, "devices": [7]})}, "in: devices"),
         ({"report.json": json.dumps({**report, "totals": {**report["totals"], "lost_minor": 1}})}, "in: totals"),
         ({"report.json": json.dumps({**report, "cases": [{"id": "invented"}]})}, "in: cases"),
         ({"report.json": json.dumps({**without_totals, "cases": [{"id": "invented"}]})}, "in: cases"),
         ({"report.json": "[" * 100_000}, "not a JSON object"),
-        ({"manifest.json": json.dumps({**manifest, "night": 2})}, "do not reach night 2"),
+        ({"manifest.json": json.dumps({**manifest, "night": 2})}, "no entries for night 2"),
         ({"manifest.json": json.dumps({**manifest, "settings": {"limits": {}, "name": "\x1b"}})}, "no valid 'name'"),
         ({"manifest.json": json.dumps({**manifest, "peers": [{"serial": "x"}]})}, "no valid 'serial'"),
         ({"manifest.json": None}, "has no manifest.json"),
@@ -169,8 +169,8 @@ def test_signer_cannot_misstate_the_entries(event, archive):
 
 
 def test_only_unrevoked_gateways_managers_and_services_may_sign(event, archive):
-    assert "no gateway, manager or settlement" in refusal(event, sign(event, members(archive), event.bar.device))
-    assert "no gateway, manager or settlement" in tapmesh(
+    assert "not a gateway, manager or" in refusal(event, sign(event, members(archive), event.bar.device))
+    assert "not a gateway, manager or" in tapmesh(
         "night", "close", event.replica(event.bar.device), "--incomplete", code=2
     )
     event.acknowledge()
@@ -180,7 +180,7 @@ def test_only_unrevoked_gateways_managers_and_services_may_sign(event, archive):
     event.office.append(Kind.REVOCATION, event.venue.revocation(event.gate))
     assert "revoked" in tapmesh("night", "close", event.replica(), "--incomplete", "--out", "gate.zip", code=2)
     tapmesh("night", "close", event.upload(), "--out", "ledger.zip")
-    assert "the venue has revoked it" in refusal(event, sign(event, members("ledger.zip"), event.gate))
+    assert "it has been revoked" in refusal(event, sign(event, members("ledger.zip"), event.gate))
 
 
 def test_faults_of_devices_are_archived_and_the_audit_agrees_with_the_ledger(event, monkeypatch, capsys):

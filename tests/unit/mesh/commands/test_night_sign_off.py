@@ -130,7 +130,7 @@ def test_commands_that_retire_and_revoke_print_run(office):
     publish, write_off, revoke = printed_commands(tapmesh("venue", "retire", "Bar A", "--venue", office.directory))
     assert office.report().devices[0].state == "retired"
     assert "no device was reached" in run_as_printed(publish, code=2)
-    assert "for good" in run_as_printed(write_off) and office.report().is_complete
+    assert "permanently" in run_as_printed(write_off) and office.report().is_complete
     assert printed_commands(run_as_printed(revoke)) == [publish]
 
 
@@ -153,7 +153,7 @@ def test_tonight_is_the_first_night_that_waits_even_for_a_closed_bar(office):
     lost = b.sell()
     a.close(), b.close(), a.open(), a.sell()
     office.receive(without=[lost])
-    assert "lacks 1 of its entries" in office.run("close-for", "Bar B", "--night", "1")
+    assert "not synced to the office: 1." in office.run("close-for", "Bar B", "--night", "1")
     assert not office.report(1).is_complete
     text = office.run("write-off", "Bar A", "Bar B", "--tonight")
     assert "Bar A is written off for night 2" in text and "Bar B is written off for night 1" in text
@@ -191,7 +191,7 @@ def test_event_ends_moves_its_end_and_resumes(office):
 
     assert "To archive the corrections, use --night 2" in tapmesh("night", "close", office.directory)
     assert "Wrote corrections.zip" in (text := tapmesh("night", "close", office.directory)) and "WARNING" in text
-    assert "goes on" in office.run("end-event", "--undo") and office.report().night == 2
+    assert "has resumed" in office.run("end-event", "--undo") and office.report().night == 2
     assert "night 2 is archived" in office.run("end-event", "--night", "1", code=2)
 
 

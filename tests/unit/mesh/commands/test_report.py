@@ -27,7 +27,7 @@ def test_payment_method_appears_in_the_table_and_the_csv(tmp_path, method):
 
     result = CliRunner().invoke(report, [str(directory), "--csv", str(tmp_path / "sales.csv")])
     assert result.exit_code == 0, result.output
-    headings, day = result.stdout.splitlines()[1:3]
+    headings, day = result.stdout.lower().splitlines()[4:6]
     assert day[: headings.index(label) + len(label)].endswith(" 6.50"), "columns are right-aligned"
     (row,) = csv.DictReader((tmp_path / "sales.csv").read_text(encoding="utf-8-sig").splitlines())
     assert label in row.values() and row["amount"] == "6.50"

@@ -63,7 +63,7 @@ def test_ledger_reports_a_crash_loop_and_books_the_next_sale(ledger):
     assert [(one["device"], one["entries_refused"]) for one in ledger_report(ledger)["over_quota"]] == [
         ("faulty", False)
     ]
-    assert any(line.startswith("quota: faulty is over") for line in format_ledger(ledger, 0))
+    assert any(line.startswith("  faulty is over") for line in format_ledger(ledger, 0))
 
 
 @pytest.mark.parametrize("sql", ["SELECT 1", "DROP TABLE log_size", "UPDATE log_size SET entries = 1, size_bytes = 0"])

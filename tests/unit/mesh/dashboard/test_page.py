@@ -62,7 +62,7 @@ def test_yesterday_is_neither_green_nor_shown_as_current():
     report = replace(complete_night(), unix_ms=NOW_MS + 20 * HOUR_MS)
     assert parse(report)[0].get("data-light") == "plain"
     stale = replace(report, observer=replace(report.observer, is_stale=True))
-    assert parse(stale).find(".//h1").text == "Last known: All 6 bars are in"
+    assert parse(stale).find(".//h1").text == "Last known: All 6 bars are accounted for"
 
 
 def test_bars_that_await_a_courier_are_not_shown_as_silent():

@@ -31,12 +31,13 @@ from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.end import EndBody
 from mesh.entries.night import CloseBody
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.staff import Cashier, StaffList
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import record_hash
+from mesh.shell.service.status_text import format_duration
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL
 from mesh.views.wristbands.number import wristband_number
@@ -44,6 +45,7 @@ from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
 from reader.payments.refunds import plan_refund
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
+from tests.support.settlement.report_text import section
 
 NOW_MS: Final = NOON_MS + 7_200_000
 
@@ -91,9 +93,13 @@ def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night):
     bands[0].sell(night.bars[0], 300)
     bands[1].tap(night.tills[0], Operation.PAYOUT, 1500)
     lines = night.settle()
-    assert "  Till 1: EUR 5.00 (EUR 20.00 taken, EUR 15.00 paid out)" in lines
-    assert "  Till 2: EUR 25.00 (EUR 25.00 taken, EUR 0.00 paid out)" in lines
-    assert not any(line.startswith("  Bar") and "taken" in line for line in lines), "a bar has no such box"
+    assert section(lines, "Expected cash per drawer") == [
+        ["Drawer", "Cash top-ups", "Cash sales", "Payouts", "Expected"],
+        ["Till 1", "20.00", "0.00", "15.00", "5.00"],
+        ["Till 2", "25.00", "0.00", "0.00", "25.00"],
+        ["Total", "45.00", "0.00", "15.00", "30.00"],
+    ]
+    assert section(lines, "Summary")[:2] == [["Owed to guests", "EUR 27.00"], ["Owed to bars", "EUR 3.00"]]
     report: dict[str, Any] = ledger_report(night.ledger)
     assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
 
@@ -109,6 +115,17 @@ def test_last_activity_of_a_forked_log_is_independent_of_arrival_order(night, di
     assert [bar.heard_ms for bar in night.ledger.open_bars() if bar.device.name == "Bar 3"] == [latest_ms]
 
 
+def test_untrusted_and_quarantined_entries_are_reported_without_log_positions(night):
+    night.configure(ConfiguredLimits())
+    for _ in range(2):
+        night.bars[0].append(Kind.TAP, b"not a tap")
+    night.office.append(Kind.REVOCATION, night.venue.revocation(night.bars[1].device, (night.bars[1], 0)))
+    assert section(night.settle(), "Warnings") == [
+        ["Bar 2 is revoked. Any taps after its cutoff are in suspense."],
+        ["Check Bar 1: 2 entries are quarantined (the entry is malformed)."],
+    ]
+
+
 def test_open_bars_and_duplicated_devices_are_reported(night):
     never = night.venue.device("Bar 3", Role.READER)
     night.office.append(Kind.DEVICE, never.certificate.der)
@@ -120,11 +137,9 @@ def test_open_bars_and_duplicated_devices_are_reported(night):
     night.ledger.accept([OfferedBatch(*run) for copy in copies for run in copy.runs()])
     lines = night.settle()
     assert not any("Bar 1" in line for line in lines), "it closed"
-    assert lines[lines.index("  Bar 3, last heard of: never") - 1].startswith("not closed")
-    assert "  Till 1, last heard of: 02:00:00 ago" in lines
-    assert [line for line in lines if line.startswith("TWO MACHINES RUN AS")] == [
-        "TWO MACHINES RUN AS Bar 2: stop the copy, and keep both directories"
-    ]
+    assert ["Bar 3", "Silent", "never"] in section(lines, "Bars not closed")
+    assert ["Till 1", "Silent", f"{format_duration(7200)} ago"] in section(lines, "Bars not closed")
+    assert section(lines, "Warnings") == [["TWO MACHINES RUN AS Bar 2: stop the copy, and keep both directories"]]
     report: dict[str, Any] = ledger_report(night.ledger)
     assert [bar["device"] for bar in report["open"] if bar["heard_ms"] is None] == ["Bar 3"]
 
@@ -132,10 +147,10 @@ def test_open_bars_and_duplicated_devices_are_reported(night):
 def test_a_till_that_signed_more_than_its_caps_is_named(night):
     Wristband(night.venue, 1).issue(night.tills[0], 1000)
     Wristband(night.venue, 2).issue(night.tills[1], 1_000_000)
-    assert not any(line.startswith("look at") for line in night.settle()), "no caps are known here yet"
+    assert not section(night.settle(), "Warnings"), "no caps are known here yet"
     night.configure(ConfiguredLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
-    (first, second) = [line for line in night.settle() if line.startswith("look at")]
-    assert first.startswith("look at Till 2: it topped up EUR 10000.00 in one tap")
+    (first,), (second,) = section(night.settle(), "Warnings")
+    assert "Till 2" in first and "topped up EUR 10000.00 in one tap" in first
     assert "tapmesh venue revoke 'Till 2'" in second
 
 
@@ -171,15 +186,13 @@ def test_missing_taps_are_reported_but_not_posted(night):
     night.bars[0].abort(aborted.tap_id, aborted.written)
     band.sealed = aborted.written
     band.sell(night.bars[0], 20)
-    assert [line for line in night.settle() if line.startswith("not in the books")] == [
-        f"not in the books: {what} put on. Wristbands show them, and that {name} was the last to write"
-        for name, what in (
-            ("Bar 2", "2 taps whose entries have not come here, EUR 4.50 spent and EUR 0.00"),
-            ("Till 2", "1 tap whose entries have not come here, EUR 0.00 spent and EUR 5.00"),
-        )
+    assert section(night.settle(), "Taps not synced")[:3] == [
+        ["Last tapped at", "Taps", "Debited", "Credited"],
+        ["Bar 2", "2", "4.50", "0.00"],
+        ["Till 2", "1", "0.00", "5.00"],
     ]
     night.ledger.accept([OfferedBatch(*run) for log in (dead_till, dead_bar) for run in log.runs()])
-    assert not any(line.startswith("not in the books") for line in night.report_lines())
+    assert not section(night.report_lines(), "Taps not synced")
 
 
 def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(night):
@@ -199,9 +212,10 @@ def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(n
         0,
     )
     number = wristband_number(band.card)
-    bought = "a copy of it bought for EUR 4.00 at Bar 2"
-    assert f"borne by the venue: EUR 4.00 for wristband {number}, by Till 1: {bought}" in lines
-    assert any(line.startswith(f"look at Till 1: the venue bears EUR 4.00 for wristband {number}") for line in lines)
+    assert section(lines, "Reimbursed by the venue")[1:] == [[number, "Till 1", "4.00", "4.00 at Bar 2"]]
+    assert section(lines, "Warnings") == [
+        [f"Check Till 1: wristband {number} was reimbursed EUR 4.00, but the limit is EUR 2.00 per wristband."]
+    ]
     night.tills[0].abort(night.tills[0].ids[-2][:16], b"")
     night.settle()
     assert Account.BORNE_BY_VENUE not in {a for a, amount in night.ledger.totals().accounts.items() if amount}
@@ -233,8 +247,12 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
     night.bars[0].time_ms += 3_600_000
     second.sell(night.bars[0], 100)
     lines = night.settle()
-    assert "  Bar 1: EUR 6.55" in lines
-    assert "  Bar 2: EUR 7.77 (EUR 9.77 sold, EUR 2.00 given back)" in lines
+    assert section(lines, "Owed to each bar")[:4] == [
+        ["Bar", "Wristband sales", "Refunds", "Owed"],
+        ["Bar 1", "6.55", "0.00", "6.55"],
+        ["Bar 2", "9.77", "2.00", "7.77"],
+        ["Total", "16.32", "2.00", "14.32"],
+    ]
     report: dict[str, Any] = ledger_report(night.ledger)
     assert sum(item["owed_minor"] for item in report["sold"]) == report["sales_minor"] == 1432
     assert report["left"][0] == {
@@ -314,10 +332,12 @@ def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night):
     report = night.ledger.takings()
     totals = sum_takings(report.hours.values())
     assert (totals.owed_minor, totals.sales) == (300, 2), "the bar has the rest already"
-    euro = Currency("EUR", 2)
-    output = [*payment_lines(report, euro), *cashier_lines(report, euro, night.ledger.cashier_names())]
-    assert [line.split()[-3:] for line in output[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
-    assert [(line.split()[0], line.split()[-1]) for line in output[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
+    assert section(payment_lines(report, str), "Sales by other payment methods") == [
+        ["Bar or till", "Cash", "Card", "Voucher"],
+        ["Bar 1", "500", "450", "0"],
+    ]
+    cashiers = section(cashier_lines(report, str, night.ledger.cashier_names()), "By cashier")
+    assert [(row[0], row[-1]) for row in cashiers[1:3]] == [("Not signed in, Bar 1", "450"), ("Anna, Bar 1", "800")]
 
 
 def test_reused_voucher_is_reported_unless_refunded(night):
@@ -336,9 +356,10 @@ def test_reused_voucher_is_reported_unless_refunded(night):
     pay(night.bars[0], again, 500, 3)
     pay(night.bars[0], again, -500, 4, bytes([3]) * 16)
     pay(night.bars[1], again, 500, 5)
-    [named] = [line for line in night.settle() if line.startswith("voucher")]
-    assert named.startswith("voucher 1111-1111-1111-1111-1111 was used 2 times, and each of these sales stands")
-    assert "EUR 6.50 at Bar 1, receipt 1" in named and "EUR 10.00 at Bar 2, receipt 2" in named
+    assert sorted(section(night.settle(), "Vouchers used more than once")[1:-1]) == [
+        ["1111-1111-1111-1111-1111", "Bar 1", "1", "6.50"],
+        ["1111-1111-1111-1111-1111", "Bar 2", "2", "10.00"],
+    ]
     [output] = ledger_report(night.ledger)["vouchers_used_twice"]
     assert sorted(sale["amount_minor"] for sale in output["sales"]) == [650, 1000]
     report = night.ledger.takings()
@@ -362,5 +383,5 @@ def test_every_payment_method_appears_in_the_takings(night, method):
     assert header[8:11] == ("cash", "card", "voucher") and ("given" in header) == (method is PaymentMethod.GIVEN)
     assert sum(total.gross_minor for total in report.products.by_name.values()) == 450
     if not is_tap:
-        headings, amounts, *_ = payment_lines(report, euro)
-        assert (method.name.lower(), "4.50") in zip(headings.split()[::-1], amounts.split()[::-1], strict=False)
+        headings, amounts = section(payment_lines(report, euro.format), "Sales by other payment methods")
+        assert (PAYMENT_LABELS[method], "EUR 4.50") in zip(headings, amounts, strict=True)

@@ -30,6 +30,7 @@ from mesh.views.config.automerge_document import ConfigFields, make_initial_chan
 from tests.support.devices.replicas import put
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+from tests.support.settlement.report_text import section
 
 
 class Office:
@@ -68,7 +69,13 @@ def test_trader_is_owed_vouchers_and_sees_deposits_and_tips(office):
     keys = ("owed_minor", "deposits_charged_minor", "deposits_returned_minor", "tips_minor")
     sold = {item["device"]: [item[key] for key in keys] for item in office.settle(stall.log)["sold"]}
     assert sold == {"Bar": [31_000, 400, 0, 100], "Exit": [0, 0, 400, 0]}
-    assert "    by all payment methods: EUR 4.00 deposits returned" in format_ledger(office.ledger, 0)
+    lines = list(format_ledger(office.ledger, 0))
+    assert section(lines, "Owed to each bar")[1] == ["Bar", "10.00", "0.00", "300.00", "310.00"]
+    assert section(lines, "Deposits and tips")[1:] == [
+        ["Bar", "4.00", "0.00", "1.00"],
+        ["Exit", "0.00", "4.00", "0.00"],
+        ["Total", "4.00", "4.00", "1.00"],
+    ]
 
 
 def test_office_sees_expected_counted_and_difference_of_each_shift(office):
@@ -91,8 +98,10 @@ def test_office_sees_expected_counted_and_difference_of_each_shift(office):
         [1, 67_000, 63_000, -4000, None],
         [None, 10_000, None, None, -53_900],
     ]
-    expected = "    Z 1: float EUR 100.00, expected EUR 670.00, counted EUR 630.00, difference EUR -40.00"
-    assert expected in format_ledger(office.ledger, 0)
+    _, counted, current, (note,) = section(format_ledger(office.ledger, 0), "Drawer counts")
+    assert counted == ["Bar", "Z 1", "100.00", "670.00", "630.00", "-40.00"]
+    assert current == ["Bar", "Open", "100.00", "100.00", "not yet"]
+    assert note.startswith("Bar, open shift: opening difference -539.00")
 
 
 @pytest.mark.parametrize("error_minor", [0, 1])
@@ -113,7 +122,7 @@ def test_shift_that_differs_from_its_z_report_is_flagged(office):
     office.bar.sell([line(500)], cash(500))
     office.bar.count(900, replace(office.bar.days()[0].closing, expected_minor=900))
     assert [shift["ties_out"] for shift in office.settle()["cash"][0]["shifts"]] == [False]
-    assert any("which expected EUR 9.00" in text for text in format_ledger(office.ledger, 0))
+    assert any("which expected 9.00" in text for text in format_ledger(office.ledger, 0))
 
 
 def test_refund_in_the_ledger_belongs_to_its_own_hour(office):

@@ -143,7 +143,7 @@ def test_last_item_sold_at_the_bar_and_online_is_oversold(ledger: SqliteLedger) 
     ledger.accept(offered(bar.logs))
     (shelf,) = ledger.stock()
     assert (shelf.left, shelf.oversold) == (0, [("web-7", 1)])
-    assert next(stock_lines([shelf], [])) == "oversold at Bar A: 1 Beer, order web-7 of the shop"
+    assert next(stock_lines([shelf], [])) == "Oversold at Bar A: 1 x Beer (online order web-7)"
     assert stock_report([shelf], [])["stock"] == [
         {
             "bar": "Bar A",
@@ -165,7 +165,7 @@ def test_overselling_report_lists_the_last_receipts(ledger: SqliteLedger) -> Non
     for _ in range(8):
         bar.sell({1: 1})
     ledger.accept(offered(bar.logs))
-    message = "oversold at Bar A: 7 Beer, 2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8"
+    message = "Oversold at Bar A: 7 x Beer (2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8)"
     assert next(stock_lines(ledger.stock(), [])) == message
 
 
@@ -176,7 +176,7 @@ def test_missing_earlier_receipts_are_reported_and_sort_first_on_arrival(ledger:
     bar.sell({1: 1})
     ledger.accept(offered(bar.logs[1:]))
     assert ledger.bars_behind() == ["Bar A"]
-    assert "Bar A wrote before its last start have not arrived" in next(stock_lines(ledger.stock(), ["Bar A"]))
+    assert "Bar A may have sold more" in next(stock_lines(ledger.stock(), ["Bar A"]))
     assert [shelf.oversold for shelf in ledger.stock()] == [[]]
     ledger.accept(offered(bar.logs[:1]))
     assert ledger.bars_behind() == []
@@ -232,7 +232,7 @@ def test_shop_orders_are_idempotent(ledger: SqliteLedger) -> None:
         assert ledger.order(ShopOrderRequest(order, "Bar A", "beer", 1)).state == ShopOrderState.TAKEN, (
             "its id was free"
         )
-    with pytest.raises(OrderIdReused, match="was for 1 beer at Bar A"):
+    with pytest.raises(OrderIdReused, match="exists, for 1 beer at Bar A"):
         ledger.order(ShopOrderRequest("web-2", "Bar A", "beer", 2))
     ledger.give_back("web-2")
     ledger.give_back("web-3")

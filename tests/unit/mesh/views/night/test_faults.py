@@ -54,7 +54,7 @@ def test_observer_prefers_its_program_and_its_disk_to_its_last_entry():
 def test_fiscal_deadline_passes_without_a_further_entry():
     site = report(Site(), A, 1, Fault(FaultCode.FISCAL_DEADLINE, at(HOUR_S)))
     assert "stops taking orders at" in problems(site)[0].text
-    assert "takes no orders" in problems(site, seconds=2 * HOUR_S)[0].text
+    assert "cannot take orders" in problems(site, seconds=2 * HOUR_S)[0].text
 
 
 @pytest.mark.parametrize(
@@ -62,8 +62,8 @@ def test_fiscal_deadline_passes_without_a_further_entry():
     [
         (Lane.MONEY, 0.7, None),
         (Lane.MONEY, 0.8, "stops selling at 95%"),
-        (Lane.MONEY, 0.96, "takes no orders"),
-        (Lane.CONTROL, 1.01, "refuse its further entries"),
+        (Lane.MONEY, 0.96, "cannot take orders"),
+        (Lane.CONTROL, 1.01, "reject its new entries"),
         (Lane.TELEMETRY, 0.8, None),
         (Lane.TELEMETRY, 1.01, "cannot report faults"),
     ],

@@ -256,7 +256,7 @@ def test_the_largest_differences_get_a_problem_each_and_the_others_share_one(eve
     problems = event.money(*(register.log for register in registers)).problems
 
     assert [problem.amount_minor for problem in problems] == [-700, -600, -500, -400, -300, -300]
-    assert problems[0].text == "The drawer of Bar 7 is EUR 7.00 short (Z 1)."
+    assert problems[0].text == "The cash drawer at Bar 7 is EUR 7.00 short (Z 1)."
     assert problems[-1].subject == "2 more drawers"
 
 

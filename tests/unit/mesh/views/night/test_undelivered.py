@@ -236,7 +236,7 @@ def test_night_report_asks_for_a_courier_only_while_a_whole_zone_lacks_an_update
 
     (backlog,), (problem,) = section()
     assert (backlog.zone, backlog.bars) == ("forêt", ("forest bar", "truck"))
-    assert problem.text.startswith("Zone forêt is not known to have 1 wristband block.")
+    assert problem.text.startswith("Zone forêt has not confirmed receiving 1 wristband block.")
     event.confirm(FOREST)
     (backlog,), problems = section()
     assert (backlog.bars, problems) == (("truck",), [])

@@ -155,6 +155,6 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
     assert journal.days[0].day.sold_minor == 400 - 100 * missing
     result = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
     assert result.exit_code == (3 if missing else 0)
-    assert ("NOT WHAT IT SIGNED" in result.output) == bool(missing)
+    assert ("DOES NOT MATCH THE SIGNED Z REPORT" in result.output) == bool(missing)
     with pytest.raises(UnknownRegister, match="'Bar A'"):
         read_journals(directory, "Bar C")

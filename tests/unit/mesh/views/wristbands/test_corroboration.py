@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from gateway.settlement.accounting.results import ImplicatedDevice
-from gateway.settlement.reports.report import ledger_report, suspect_device_warning
+from gateway.settlement.reports.incidents import suspect_device_warning
+from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
@@ -101,4 +102,4 @@ def test_honest_bars_visited_by_victims_are_not_blamed(
 def test_warning_names_the_reader_the_reason_and_the_action() -> None:
     warning = suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11))
     assert all(part in warning for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
-    assert "or at Bar B" in suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))
+    assert "involve Bar B" in suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))
