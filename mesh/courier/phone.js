@@ -18,6 +18,7 @@ const delivered = new Map(); // Metadata of settled chunks that were dropped, so
 // --- HTTP requests, with inactivity timeouts -------------------------------------------------------------------------
 
 let activeRequest = null;
+let roundDevice = null; // The device that answered `/here`. Every access point has the same address.
 
 function send(method, path, body = null, idleMs = IDLE_TIMEOUT_MS) {
   return new Promise((resolve, reject) => {
@@ -32,7 +33,9 @@ function send(method, path, body = null, idleMs = IDLE_TIMEOUT_MS) {
       clearTimeout(timer);
       activeRequest = null;
       const text = () => new TextDecoder().decode(request.response ?? new ArrayBuffer());
-      if (request.status >= 200 && request.status < 300) resolve(request.response);
+      const device = request.getResponseHeader("tapmesh-device");
+      if (path === "/here") roundDevice = device;
+      if (request.status >= 200 && request.status < 300 && device === roundDevice) resolve(request.response);
       else reject(text().startsWith(ERROR_PREFIX) ? Object.assign(new Error(text().slice(ERROR_PREFIX.length).trim()), { status: request.status }) : new Error("away"));
     };
     resetTimer(idleMs);

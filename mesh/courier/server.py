@@ -19,6 +19,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final
@@ -58,6 +59,7 @@ ACCESS_POINT_HOSTNAME: Final = "carry.internal"
 REQUEST_BYTES_MAX: Final = SUMMARY_BYTES_MAX
 """Also room for an inventory of 16,000 names, four times what a phone should hold."""
 _LISTEN_RETRY_S: Final = 5.0
+_DEVICE_HEADER: Final = "tapmesh-device"
 _PARCEL_PATH: Final = "/parcel/"
 _SUMMARY_PATH: Final = "/summary/"
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
@@ -116,6 +118,11 @@ class PhoneServer:
         await serve_client(stream, self._respond, error_response, body_bytes_max=REQUEST_BYTES_MAX, limit=self._limit)
 
     async def _respond(self, request: Request) -> Response:
+        """Name this device in each response: all access points have one address, and a phone may change in mid-round."""
+        response = await self._route(request)
+        return replace(response, headers={**response.headers, _DEVICE_HEADER: f"{self._device.certificate.serial:x}"})
+
+    async def _route(self, request: Request) -> Response:
         host = request.headers.get("host", "")
         if not _is_allowed_host(host):
             return error_response(421, "open this page by its address, for example http://192.168.84.1")

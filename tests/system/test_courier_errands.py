@@ -19,6 +19,13 @@ pytestmark = pytest.mark.full
 MAIN, FOREST = "field", "Forêt"
 NETWORKS = {MAIN: "main", FOREST: "forest"}
 
+PAUSE_BEFORE_NEXT_PLAN = """{
+  const original = sendInventory;
+  sendInventory = () => new Promise((resolve) => { window.resume = resolve; sendInventory = original; }).then(original);
+  state = "";
+}"""
+"""Stops the page between two requests of a round, as a locked screen does."""
+
 
 class Site:
     """The main zone has a bar, the gateway and the ledger. The forest has two bars, of which one serves phones."""
@@ -126,6 +133,19 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     assert "may still lack" not in text(page, "#remark")
     assert (text(page, "#word"), text(page, "#sum")) == ("ARRIVED", "")
     wait_until(lambda: site.backlogs() == [])
+
+
+def test_sales_are_not_taken_for_delivered_when_the_phone_changes_network_in_mid_round(site, phone):
+    assert site.sell(site.forest, "guest", "topup 40.00") == "green"
+    phone.walk("main")
+    page = phone.open()
+    page.until("here?.forwards && visit.isSynced")
+    page.run(PAUSE_BEFORE_NEXT_PLAN)
+    page.until("Boolean(window.resume)")
+    phone.walk("forest")
+    page.run("resume()")
+    page.until(f"here?.zone === {json.dumps(FOREST)} && visit.isSynced")
+    assert site.follow(page) == [(MAIN, "40.00")]
 
 
 def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, phone, tmp_path):
