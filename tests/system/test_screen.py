@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import pty
+import re
 import struct
 import subprocess
 import sys
@@ -298,6 +299,7 @@ def test_screen_is_the_same_with_and_without_peers(device: Path, field: NfcField
         async def until(word: str) -> None:
             while (state := await page.state())["word"] != word:
                 pass
+            state["staff"] = re.sub(r"[0-9a-f]{4}-[0-9a-f]{4}", "NUMBER", state["staff"])
             seen.append(
                 {
                     name: value

@@ -70,7 +70,10 @@ SLOT_MS = 300_000
 QUIET_S = 0.4
 """Longer than one poll of the antenna, after which a register has nothing more to show."""
 PATIENCE_S = 120
-STAFF_EVENTS = {"amber", "green", "red", "paid", "refused", "balance", "report", "receipt", "drawer", "signed_in"}
+STAFF_EVENTS = {
+    *("amber", "green", "red", "paid", "refused", "balance"),
+    *("report", "receipt", "top_up_receipt", "drawer", "signed_in"),
+}
 
 
 def pin_of(name):
