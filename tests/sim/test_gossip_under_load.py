@@ -10,7 +10,7 @@ import pytest
 
 from mesh.core.kinds import Lane, Role
 from mesh.replication import events
-from mesh.replication.deferral import BUSY_BATCHES_PER_S, GROUP_INTERVAL_S
+from mesh.replication.deferral import BUSY_BATCHES_PER_S, GROUP_INTERVAL_S, DeferredMessages
 from mesh.testing.scenario import LinkQuality
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.network import SimNetwork
@@ -22,7 +22,8 @@ READERS, BARS = 300, 4
 QUALITY = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
 SALES_PER_S = 1.15 * BUSY_BATCHES_PER_S
 """A hop's delay does not grow with the rate, so a higher one would only make the test slower."""
-SALES_FROM_S, MEASURED_FROM_S, MEASURED_UNTIL_S, SALES_UNTIL_S, END_S = 1.0, 2.2, 2.8, 3.2, 4.5
+SALES_FROM_S, MEASURED_FROM_S, MEASURED_UNTIL_S, SALES_UNTIL_S, END_S = 1.0, 3.0, 3.6, 3.9, 5.0
+"""A node needs up to two load windows to notice that it is busy."""
 
 
 class Reader(MemoryHost):
@@ -120,7 +121,15 @@ def percentile(values, percent):
 @pytest.mark.full
 def test_sale_reaches_300_busy_readers_within_a_second(monkeypatch):
     monkeypatch.setattr(nacl.bindings, "crypto_sign_open", cache(nacl.bindings.crypto_sign_open))
+    add, deferring = DeferredMessages.add, set()
+
+    def record_deferral(queue, link_id, message, now):
+        if not (due := add(queue, link_id, message, now)) and now < MEASURED_FROM_S:
+            deferring.add(queue)
+        return due
+
+    monkeypatch.setattr(DeferredMessages, "add", record_deferral)
     delays = measure_delays(seed=1)
+    assert len(deferring) > 0.9 * READERS, "the readers were not busy when the measurement began"
     assert percentile(delays.sales, 99) < 1.0 and delays.sales[-1] < math.inf
-    assert percentile(delays.sales, 50) > GROUP_INTERVAL_S, "the readers were not busy enough to defer anything"
-    assert percentile(delays.control, 50) < GROUP_INTERVAL_S / 2
+    assert percentile(delays.control, 50) < GROUP_INTERVAL_S / 2 < percentile(delays.sales, 50)
