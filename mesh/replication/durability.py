@@ -5,7 +5,8 @@ after a restart it treats its entries as unreplicated until peers acknowledge th
 
 * Forked and untrusted logs are not acknowledged, because a seq does not identify a branch.
 * If both hellos carried the same digest, an empty acknowledgement stands for all the author's entries under it.
-* The author ignores logs and seqs that it does not have. Honest replicas send those after the author has lost data.
+* The author ignores logs and seqs that it does not have. Honest replicas send those after the author has lost data,
+  so such a seq counts once the lost entries have returned.
 * Replicas on revoked devices are not counted, and neither is the untrusted part of a log.
 """
 
@@ -56,6 +57,8 @@ class _LinkAcks:
     """The peer's certificate serial, set by its hello."""
     acknowledged: dict[bytes, int] = field(default_factory=dict)
     """The highest seq acknowledged on this link, by own log."""
+    ahead: dict[bytes, int] = field(default_factory=dict)
+    """Acknowledged seqs beyond the own head, by own log."""
 
 
 class DurabilityTracker:
@@ -90,6 +93,7 @@ class DurabilityTracker:
         self._links[link] = _LinkAcks(digest, {log_id: self._own_head(log_id) for log_id in own})
 
     def link_down(self, link: int) -> None:
+        self._record_returned()
         self._links.pop(link, None)
 
     def on_hello(self, link: int, peer: DeviceCertificate, digest: bytes) -> list[Send]:
@@ -128,15 +132,31 @@ class DurabilityTracker:
         implied = state.own_heads.items() if state.is_shared else ()
         self._holders[peer.serial] = peer
         for log_id, seq in ack.logs or implied:
-            if log_id not in self._own or seq > self._own_head(log_id):
+            if log_id not in self._own:
                 continue
-            state.acknowledged[log_id] = max(seq, state.acknowledged.get(log_id, -1))
-            holders = self._acknowledged.setdefault(log_id, {})
-            holders[peer.serial] = max(seq, holders.get(peer.serial, -1))
-            if len(holders) > TRACKED_REPLICAS_MAX:
-                del holders[min(holders, key=lambda serial: (holders[serial], serial))]
+            if seq > self._own_head(log_id):
+                state.ahead[log_id] = seq
+            else:
+                self._record(state, log_id, seq)
+
+    def _record(self, state: _LinkAcks, log_id: bytes, seq: int) -> None:
+        state.acknowledged[log_id] = max(seq, state.acknowledged.get(log_id, -1))
+        holders = self._acknowledged.setdefault(log_id, {})
+        holders[state.serial] = max(seq, holders.get(state.serial, -1))
+        if len(holders) > TRACKED_REPLICAS_MAX:
+            del holders[min(holders, key=lambda serial: (holders[serial], serial))]
+
+    def _record_returned(self) -> None:
+        """Count the acknowledgements of entries that this device lost in a restore, and has since received."""
+        for state in self._links.values():
+            for log_id, seq in list(state.ahead.items()):
+                head, branches = self._own_head(log_id), self._frontier.logs[log_id].attached()
+                if any(head < seq <= branch.head.seq for branch in branches):
+                    self._record(state, log_id, head)
+                    del state.ahead[log_id]
 
     def own_logs(self, revocations: Revocations) -> Iterator[OwnLogReplicas]:
+        self._record_returned()
         for log_id in sorted(self._own):
             head = self._own_head(log_id)
             trusted_seq = min(head, self._untrusted_from.get(log_id, head + 1) - 1)

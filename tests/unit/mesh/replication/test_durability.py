@@ -5,9 +5,9 @@ import pytest
 from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.replication.durability import OwnLogReplicas
-from mesh.replication.events import LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
+from mesh.replication.events import BatchImported, LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
 from mesh.replication.messages import DurableAck, Hello
-from tests.support.replication.node_driver import SentMessage, holding, run_of, written
+from tests.support.replication.node_driver import SentMessage, genesis_of, holding, run_of, written
 from tests.support.replication.sample_logs import BAR, COURIER, TILL, VENUE
 
 LOG = written(BAR, 10)
@@ -127,6 +127,16 @@ def test_ack_of_unknown_entries_is_ignored(ack):
     bar = author()
     assert bar.hears(1, DurableAck((ack, (LOG.log_id, 2)))) == []
     assert own_log(bar).kept_by_one == 2
+
+
+def test_ack_of_entries_lost_in_a_restore_counts_once_they_return():
+    bar = holding(BAR)
+    bar.does(OwnAppended(run_of(LOG, 0, 4)))
+    bar.meets(1, COURIER)
+    bar.hears(1, DurableAck(((LOG.log_id, 9),)))
+    assert own_log(bar).kept_by_one == -1
+    bar.does(BatchImported(genesis_of(LOG), run_of(LOG, 5)))
+    assert (own_log(bar).head_seq, own_log(bar).kept_by_one) == (4, 4)
 
 
 def test_reconnect_discards_earlier_acks():
