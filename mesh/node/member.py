@@ -63,6 +63,12 @@ class IndexHost(Host):
         links = self.node.links.keys()
         return bool(links) and links <= self._synced_links and not self.node.pending_logs
 
+    def sync_again(self) -> None:
+        """Forget which links were in sync, since one may have stalled unnoticed."""
+        self._synced_links.clear()
+        self.node.resync()
+        self.post(events.Tick())
+
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         self._synced_links.discard(link)
         return super().link_ended(link, reason, has_failed=has_failed)
@@ -194,13 +200,15 @@ class Node:
     async def wait_synced(self, *names: str) -> None:
         """Wait until this node has caught up with every connected peer, and no download is pending.
 
-        A peer is caught up with once both have had the same entries since they connected. Its later entries arrive
-        live. Without a peer this waits forever, so set a timeout.
+        A peer is caught up with once it reports, after this call, the same entries as this node has. That takes up to
+        two seconds on an idle link, and longer under constant writes. Without a peer this waits forever, so set a
+        timeout.
 
         Args:
             names: Members that must be among the connected peers. Otherwise, the first peer that connects may be all.
         """
         host = self._open_host()
+        host.sync_again()
         await self._wait_until(lambda: host.is_synced and set(names) <= set(self.peers))
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:

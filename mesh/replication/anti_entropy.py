@@ -93,6 +93,7 @@ class AntiEntropy:
         self._exchange = DigestExchange()
         self.link_up = self._exchange.link_up
         self.link_slow = self._exchange.link_slow
+        self.restart = self._exchange.restart
         self._quarantine_pauses: dict[int, tuple[int, float]] = {}
         """By link: the admission version at the last comparison of quarantined logs, and the next interval."""
         self.due_at = math.inf

@@ -244,6 +244,12 @@ class Node:
         """Return the progress of catching up if this device is far behind its peers, otherwise None."""
         return self._backlog.current(now)
 
+    def resync(self) -> None:
+        """Compare digests again on every link, starting with the next event. Each link then reports `InSync` anew."""
+        for link_id, link in self._links.items():
+            if link.live:
+                self._anti_entropy.restart(link_id)
+
     def own_replicas(self) -> list[OwnLogReplicas]:
         """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""
         return list(self._durability.own_logs(self.revocations))

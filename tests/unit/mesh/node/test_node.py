@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 import trio
+import trio.testing
 
 import mesh.node
 from mesh import limits
@@ -13,6 +14,7 @@ from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Fork, Retraction, Revocation, member, open_node
 from mesh.node.index import LogIndex
+from mesh.replication.events import Received
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.support.library import HOST, PATIENCE_S, forge
@@ -236,6 +238,31 @@ async def test_wait_synced_awaits_every_named_peer(start):
             with trio.fail_after(PATIENCE_S):
                 await c.wait_synced("a", "b")
             assert await read(c) == entries
+
+
+async def test_wait_synced_does_not_rely_on_a_link_that_was_in_sync_before_it_stalled(start, monkeypatch):
+    async with start("b") as b, start("c", b) as c, trio.open_nursery() as nursery:
+        with trio.fail_after(PATIENCE_S):
+            await c.wait_synced("b")
+        node, stalled = member.host_of(c).node, []
+        handle = node.handle
+
+        def hold_received(event, now):
+            return stalled.append(event) or [] if isinstance(event, Received) else handle(event, now)
+
+        async def deliver():
+            await trio.testing.wait_all_tasks_blocked()
+            monkeypatch.undo()
+            for event in stalled:
+                member.host_of(c).post(event)
+
+        monkeypatch.setattr(node, "handle", hold_received)
+        entries = await write(b, 3)
+        nursery.start_soon(deliver)
+        with trio.fail_after(PATIENCE_S):
+            await c.wait_synced("b")
+        assert node.handle == handle, "it returned while the link was stalled"
+        assert await read(c) == entries
 
 
 @pytest.mark.full
