@@ -48,7 +48,6 @@ from reader.screen.page_info import PageInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.staff_input import StaffInput
 from reader.screen.tablets import open_tablets
-from reader.screen.terminal_view import TerminalView
 from reader.screen.touch_queue import TouchQueue
 from reader.tap.commands import Command
 from reader.tap.latency_recorder import LatencyRecorder
@@ -209,6 +208,8 @@ class _ReaderApp:
             nursery.start_soon(info.run)
             nursery.start_soon(touches.run, self._input.handle_line)
         if screens.fills_terminal:
+            from reader.screen.terminal_view import TerminalView  # noqa: PLC0415 - rich would slow every start
+
             nursery.start_soon(TerminalView(self._live).run)
             self._program.output.use_stderr = True
 

@@ -66,8 +66,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
     async def views() -> str:
         terms = venue.terms()
         config = "no venue configuration yet" if terms is None else f"venue configuration {terms.document.hex()[:8]}"
-        wristbands = sum(1 for _ in device.cards.cards())
-        return f"{config}, {len(device.devices.all())} devices' keys, {wristbands} wristbands"
+        return f"{config}, {len(device.devices.all())} devices' keys, {len(device.cards.cards())} wristbands"
 
     async def store() -> str:
         await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
