@@ -118,7 +118,7 @@ class PhoneServer:
         await serve_client(stream, self._respond, error_response, body_bytes_max=REQUEST_BYTES_MAX, limit=self._limit)
 
     async def _respond(self, request: Request) -> Response:
-        """Name this device in each response: all access points have one address, and a phone may change in mid-round."""
+        """Name this device in each response: access points share one address, and a phone may move in mid-round."""
         response = await self._route(request)
         return replace(response, headers={**response.headers, _DEVICE_HEADER: f"{self._device.certificate.serial:x}"})
 
