@@ -108,8 +108,8 @@ def check_takings_by_cashier_and_vat_rate(outcome):
     assert found == line_totals((line.rate, 0, line.gross, line.vat) for line in tally.lines if line.rate is not None)
     if rows := re.findall(rf"(?m)^  (\w+), (.+?)((?: +{AMOUNT}){{5}})$", text.replace("Not signed in", "nobody")):
         found = add_up(
-            ((name, bar, column), cents(amount))
-            for name, bar, amounts in rows
+            ((name, label.partition(" (")[0], column), cents(amount))  # A suffix tells a replacement apart.
+            for name, label, amounts in rows
             for column, amount in enumerate(amounts.split())
         )
         assert found == add_up(
