@@ -20,6 +20,7 @@ from mesh.commands.publish import (
     read_config,
     sync_with_devices,
 )
+from mesh.commands.table import format_table
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
@@ -28,7 +29,7 @@ from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-_NOT_REACHED: Final = "No device was reached, so the office may not know of every approval."
+_NOT_REACHED: Final = "No device was reached, so some approvals may be missing."
 
 
 @click.command("approvals")
@@ -50,7 +51,11 @@ def approvals_command(
     if as_json:
         print_json({"approvals": _fields(found), "currency": currency.code, "reached": bool(publication.reached)})
         return
-    echo_lines([_describe(one, currency) for one in found] or ["No open approvals."])
+    rows = [
+        (wristband_number(one.approval.card), one.device_name, currency.format(one.approval.amount_minor))
+        for one in found
+    ]
+    echo_lines(format_table([("Wristband", "Reader", "Reserved"), *rows], "<<>") if rows else ["No open approvals."])
     if not publication.reached:
         echo(_NOT_REACHED)
 
@@ -71,7 +76,7 @@ def release_command(
     mdns: bool,
     as_json: bool,
 ) -> None:
-    """Release the money that a wristband has reserved for unfinished orders.
+    """Release money that is reserved on a wristband for unfinished orders.
 
     Ask the staff of the reader first. If they did complete the order while offline, a copy of the wristband could
     spend the same money again.
@@ -103,7 +108,7 @@ def release_command(
 
 def _describe(one: OpenApproval, currency: Currency) -> str:
     amount, number = currency.format(one.approval.amount_minor), wristband_number(one.approval.card)
-    return f"{amount} of wristband {number}, reserved at {one.device_name}"
+    return f"{amount} on wristband {number}, reserved at {one.device_name}"
 
 
 def _fields(found: Sequence[OpenApproval]) -> list[Json]:

@@ -52,7 +52,7 @@ _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one J
 
 def _directory_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
-        click.option("--venue", type=DIRECTORY, help="Event directory [default: the one here, or the one last used]."),
+        click.option("--venue", type=DIRECTORY, help="Event directory [default: found here, or the last one used]."),
         click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
     ):
         command = option(command)
@@ -82,7 +82,7 @@ def _fetch_if_possible(venue: Path, **network: Any) -> None:
     try:
         problem = None if fetch_entries(venue, **network).reached else "No device was reached"
     except StoreInUse:
-        problem = "Another command is using the office"
+        problem = "Another command is using the event directory"
     if problem is not None:
         click.echo(f"{problem}, so this may be out of date.", err=True)
 
@@ -91,8 +91,8 @@ def _fetch_if_possible(venue: Path, **network: Any) -> None:
 def cases() -> None:
     """Find a wristband; inspect and resolve double spends.
 
-    A case is a wristband record that was spent more than once. Name it by its id, by a prefix of the id, or by the
-    wristband's number.
+    A case is a double spend: the same balance was spent more than once, usually with a cloned wristband. The taps of
+    each copy form a branch. CASE is a case id, the start of one, or a wristband number.
     """
 
 
@@ -104,8 +104,8 @@ def cases() -> None:
 def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
     """List the known double spends, open ones first.
 
-    It reads any device or the ledger, running or stopped. At the office, it first fetches new entries; to skip that,
-    pass the event directory as DIR. So do 'show' and 'history'.
+    Reads any device or the ledger, running or stopped. At the office, 'list', 'show' and 'history' first fetch updates
+    from the devices; to skip that, pass the event directory as DIR.
     """
     with exit_on_error(), open_cases(_source_directory(**location)) as source:
         found = [case for case in find_cases(source) if case.resolution is None or not only_open]
@@ -140,7 +140,7 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
 @network_options
 @_JSON
 def history(number: str, *, as_json: bool, **location: Any) -> None:
-    """List the taps of any wristband, with the names that 'cases resolve --from' takes."""
+    """Show a wristband's balance and all its taps, with the tap ids for 'cases resolve --from'."""
     with exit_on_error(), open_cases(_source_directory(**location)) as source:
         document = history_document(source, select_wristband(source, number))
     if as_json:
@@ -153,16 +153,16 @@ def history(number: str, *, as_json: bool, **location: Any) -> None:
 @click.argument("number", metavar="[WRISTBAND]", required=False)
 @click.option("--till", metavar="NAME", help="The till that took the top-up.")
 @click.option("--amount", help="The amount of the top-up, for example 50.")
-@click.option("--at", metavar="TIME", help="Its local time: 21:14 on any day, or '2031-07-04 21:14'.")
+@click.option("--at", metavar="TIME", help="Local time of the top-up: 21:14 on any day, or '2031-07-04 21:14'.")
 @click.option(
     "--within",
     type=click.IntRange(min=1),
     default=WITHIN_MINUTES,
     show_default=True,
     metavar="MINUTES",
-    help="How far from --at the top-up may be.",
+    help="Search this many minutes before and after --at.",
 )
-@click.option("--limit", type=click.IntRange(min=1), default=MATCHES_SHOWN, show_default=True, help="Top-ups to list.")
+@click.option("--limit", type=click.IntRange(min=1), default=MATCHES_SHOWN, show_default=True, help="Maximum results.")
 @_directory_options
 @network_options
 @_JSON
@@ -179,7 +179,7 @@ def find(
 ) -> None:
     """Find a wristband by its number or by a top-up, and show its history.
 
-    The top-ups nearest to --at come first, or else the latest. The history follows if they belong to one wristband.
+    Top-ups are listed closest to --at first, or else newest first. If all belong to one wristband, its history follows.
 
     \b
     Examples:
@@ -250,9 +250,9 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 @click.argument("name", metavar="CASE")
 @click.argument("action", type=click.Choice(list(_ACTIONS), case_sensitive=False))
 @venue_option
-@click.option("--keep", metavar="BRANCH", help="The guest's own branch: its name in 'cases show', or its first bar.")
+@click.option("--keep", metavar="BRANCH", help="The guest's own branch: its id in 'cases show', or its first bar.")
 @click.option("--from", "first", metavar="TAP", help="The first tap that was not the guest's: see 'cases history'.")
-@click.option("--to", "last", metavar="TAP", help="The last such tap, if the guest got the wristband back.")
+@click.option("--to", "last", metavar="TAP", help="The last disputed tap, if the guest got the wristband back.")
 @network_options
 @_JSON
 def resolve(
@@ -266,21 +266,21 @@ def resolve(
     as_json: bool,
     **network: Any,
 ) -> None:
-    """Sign a manager's decision about a case, and publish it.
+    """Resolve a case, and publish the decision to the devices.
 
-    The office first fetches new entries from the devices that it can reach. A later decision replaces an earlier one,
+    The office first fetches updates from the devices that it can reach. A later decision replaces an earlier one,
     unless that would pay the same money twice. Credits are limited by 'tapmesh venue limits --copy-cap'.
 
     \b
-    unblock    The branch --keep pays again, and the venue bears the other
-               branches' spending. The other copies stay declined.
-    credit     The venue credits the spending of all branches except --keep.
-               The wristband stays blocked, and a till reissues its account.
-    write-off  Nothing is credited, and the wristband stays blocked.
-               An overdraft remains the venue's loss.
+    unblock    The copy named by --keep can pay again. The venue reimburses
+               what the other copies spent, and they stay blocked.
+    credit     The venue reimburses what all copies except --keep spent. The
+               wristband stays blocked: reissue it at a till.
+    write-off  Nothing is reimbursed, and the wristband stays blocked.
+               A negative balance is the venue's loss.
 
-    A wristband needs no double spend to be credited: --from names the first tap by a finder, or by a copy that paid
-    before the guest did. --keep may name the guest's last tap, or its bar, instead.
+    'credit' also works without a double spend, for example if someone used a lost wristband. Give the first tap that
+    was not the guest's with --from, or the guest's last tap (or its bar) with --keep.
 
     \b
     Examples:
@@ -291,7 +291,7 @@ def resolve(
     """
     with exit_on_error():
         if action == "write-off" and (keep, first) != (None, None):
-            raise LocalError("a write-off keeps no branch: leave out --keep and --from. Nothing was changed")
+            raise LocalError("write-off cannot be combined with --keep or --from. Nothing was changed")
         if last is not None and first is None:
             raise LocalError("--to needs --from. Nothing was changed")
         sync = partial(sync_with_devices, venue, **network, quiet=True)
@@ -328,9 +328,10 @@ def credit_top_up(
     as_json: bool,
     **network: Any,
 ) -> None:
-    """Credit a top-up whose entry was lost with its till, or is after a revocation's cutoff.
+    """Credit a top-up that is missing because its till was lost or revoked.
 
-    Repeating the command credits nothing more. If the entry arrives or is trusted again, it replaces the credit.
+    Repeating the command credits nothing more. If the original top-up syncs or becomes valid again, it replaces the
+    credit.
 
     \b
     Example:

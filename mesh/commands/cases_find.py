@@ -41,7 +41,7 @@ def find_by_top_up(directory: Path, query: TopUpQuery, amount: str | None, limit
         source = HeldCases(holdings)
         if amount is not None:
             if (config := source.document()) is None:
-                raise LocalError("the currency is unknown, because no venue configuration has arrived here")
+                raise LocalError("cannot search by amount: this device has no venue configuration yet")
             query = replace(query, amount_minor=config.currency.parse(amount))
         matches = find_top_ups(holdings, query, limit)
         cards = {match.card for match in matches.best}

@@ -11,9 +11,10 @@ import trio
 from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.office_warnings import chip_amount_lines
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.price_import import preview_prices, read_price_file
 from mesh.commands.publish import network_options, try_publish
+from mesh.commands.table import format_table
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.shell.net.network import Endpoint
@@ -48,7 +49,7 @@ def publish(
     The header row must have the columns product and price; vat and category are optional. Prices include VAT. The list
     replaces the previous one, but open orders keep their prices. Reachable bars get it at once and pass it on.
 
-    Every change is printed. A tenfold price or an unknown bar causes a warning, which you must confirm on a terminal.
+    Every change is printed. An implausible price or an unknown bar causes a warning and, on a terminal, a prompt.
 
     \b
     Examples:
@@ -82,17 +83,15 @@ def show(venue: Path) -> None:
             return
         if len(lists) > 1:
             echo(
-                f"{len(lists)} lists were published concurrently. Every bar uses this one until the correct "
-                "list is published again:"
+                f"{len(lists)} price lists were published at the same time. All bars use this one until you publish "
+                "again:"
             )
-        for product in lists[0].products:
-            echo(_format_product(product, lists[0], currency))
+        rows = [_product_row(product, lists[0], currency) for product in lists[0].products]
+        echo_lines(format_table([("No.", "Product", "Price", "VAT", "Category", "Details"), *rows], "><>><"))
 
 
-def _format_product(product: Product, catalogue: Catalogue, currency: Currency) -> str:
-    """Format a row of the table. Fields without a column follow on a second line."""
+def _product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:
     details = product_details(product, catalogue, currency)
     price, rate, category = currency.format(product.price_minor), details.pop("VAT", ""), details.pop("category", "")
-    row = f"{product.number:>4}  {product.name:<32}  {price:>14}  {rate:>6}  {category}".rstrip()
     more = "; ".join(f"{label} {text}" for label, text in details.items())
-    return f"{row}\n{'':8}{more}" if more else row
+    return str(product.number), product.name, price, rate, category, more

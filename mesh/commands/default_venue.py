@@ -42,7 +42,7 @@ def default_venue() -> Path:
         if nearby:
             cause = f"there are several events here ({', '.join(path.name for path in nearby)})"
         else:
-            cause = "there is no event here" + ("" if last is None else f", and none in {last} any more")
+            cause = "there is no event here" + ("" if last is None else f", and {last} no longer contains one")
         raise NoVenue(
             f"{cause}. Run this at the office, and pass the event directory with --venue or {VENUE_VARIABLE}. Nothing "
             "was changed"

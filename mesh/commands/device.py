@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.history import history_command
+from mesh.commands.labels import format_count, format_entries
 from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.settings import settings_command
@@ -69,7 +70,7 @@ def accept(answer: Path, directory: Path) -> None:
         data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="the enrolment response")
         accepted, entries = accept_response(directory, data)
     echo(f"Enrolled: {describe_device(accepted.certificate)}")
-    echo(f"Venue fingerprint {accepted.root.fingerprint}; imported {entries} entries.")
+    echo(f"Venue fingerprint {accepted.root.fingerprint}; imported {format_entries(entries)}.")
 
 
 @device.command()
@@ -88,7 +89,7 @@ def load(starter: Path, directory: Path) -> None:
             entries = import_bootstrap(identity, batches)
         except StoreInUse:
             entries = submit_bootstrap(directory, data)
-    echo(f"{entries} new entries." if entries else "Nothing new: this device is up to date.")
+    echo(f"Imported {format_entries(entries, 'new')}." if entries else "Nothing new: this device is up to date.")
 
 
 @device.command()
@@ -102,8 +103,11 @@ def show(directory: Path) -> None:
 
 
 def describe_device(certificate: DeviceCertificate) -> str:
-    roles = ", ".join(sorted(role.value for role in certificate.roles)) or "no role"
-    return f"{certificate.name!r} ({roles}), fingerprint {certificate.fingerprint}"
+    return f"{certificate.name!r} ({format_roles(certificate)}), fingerprint {certificate.fingerprint}"
+
+
+def format_roles(certificate: DeviceCertificate) -> str:
+    return ", ".join(sorted(role.value for role in certificate.roles)) or "no role"
 
 
 @device.command("set-aside")
@@ -117,8 +121,8 @@ def set_aside(directory: Path) -> None:
     with exit_on_error():
         root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
         result = quarantine_replica(directory, root)
-    salvaged = f"{result.salvaged.entries:,} entries of {result.salvaged.logs:,} logs"
-    echo(f"Restart this device to resume selling. {salvaged} could be read and are in the new")
-    echo("replica.db; peers will send the rest when they connect.")
-    echo(f"{result.path.name} is the damaged file. Keep it until the venue is settled: it may hold the only copy of")
-    echo("a lost device's sales.")
+    entries, logs = format_count(result.salvaged.entries, "entry", "entries"), format_count(result.salvaged.logs, "log")
+    echo(f"Recovered {entries} of {logs} into a new replica.db. Other devices will send the rest.")
+    echo("Restart this device to resume selling.")
+    echo(f"The damaged file is now {result.path.name}.")
+    echo("Keep it until the event is settled: it may hold the only copy of a lost device's sales.")

@@ -10,6 +10,7 @@ from typing import Any, Final
 import click
 from rich.console import Console
 
+from mesh.commands.office_warnings import FIELD_OPTIONS
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.plan import split_assignment, with_readers
@@ -37,7 +38,7 @@ EXAMPLE_CAP: Final = 50
 @click.argument("plan_file", metavar="[PLAN.toml]", required=False, type=FILE)
 @click.option("--example", is_flag=True, help="Print a commented example PLAN.toml and exit.")
 @click.option("--venue", type=click.Path(path_type=Path, file_okay=False), help="Event directory to read limits from.")
-@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers and tills; repeatable.")
+@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers and tills in a zone; repeatable.")
 @click.option("--balance", metavar="AMOUNT", help="Highest balance on a cloned wristband.  [default: unlimited]")
 @click.option("--per-tap-cap", metavar="AMOUNT", help="Maximum amount per tap.  [default: the ceiling]")
 @click.option("--ceiling", metavar="AMOUNT", help="Maximum offline spend per wristband.  [default: 3 times the cap]")
@@ -106,7 +107,7 @@ def _load_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
         draft = with_readers(draft, *split_assignment("--zone", text, "main=12"))
     if not draft.zones:
         raise BadPlan(
-            "There is no venue yet: pass a plan file, or list the zones as in --zone main=12 --zone forest=4. "
+            "No zones were given: pass a plan file, or list the zones as in --zone main=12 --zone forest=4. "
             "'tapmesh exposure --example > venue-plan.toml' writes a template"
         )
     amounts = {key: options[key] for key in ("balance", "per_tap_cap") if options[key] is not None}
@@ -140,7 +141,7 @@ def _build_clone_threat(
     if options["velocity"] is not None:
         taps, window_s = parse_velocity(options["velocity"])
         configured = replace(configured, velocity_taps_max=taps, velocity_window_s=window_s)
-    _validate_bounds(configured, draft.copies)
+    _validate_bounds(configured, draft.copies, plan.currency)
     example_cap = EXAMPLE_CAP * 10**plan.currency.exponent
     effective_cap = cap or configured.offline_ceiling_minor
     threat = CloneThreat(
@@ -181,12 +182,11 @@ def _build_theft_threat(
     )
 
 
-def _validate_bounds(configured: ConfiguredLimits, clones: CloneAssumptions) -> None:
+def _validate_bounds(configured: ConfiguredLimits, clones: CloneAssumptions, currency: Currency) -> None:
     for key, (minimum, maximum) in BOUNDS.items():
         value = getattr(configured, key)
         if value is not None and not minimum <= value <= maximum:
-            raise BadPlan(
-                f"{key.removesuffix('_minor').replace('_', ' ')} must be from {minimum} to {maximum}, not {value}"
-            )
+            low, high, given = map(currency.format if key.endswith("_minor") else str, (minimum, maximum, value))
+            raise BadPlan(f"{FIELD_OPTIONS.get(key, key)} must be from {low} to {high}, not {given}")
     if not 1 <= clones.wristbands <= WRISTBANDS_MAX:
         raise BadPlan(f"the number of cloned wristbands must be from 1 to {WRISTBANDS_MAX}, not {clones.wristbands}")

@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time
+from mesh.commands.labels import format_count, money_format, operation_label
 from mesh.commands.options import EXISTING_DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.entries.definition import DisplayValue as Field
@@ -23,6 +24,7 @@ from mesh.views.monitoring.lost_devices import (
     UnverifiedRecord,
     WitnessedGap,
 )
+from mesh.views.wristbands.number import wristband_number
 
 
 @click.command("history")
@@ -38,8 +40,8 @@ from mesh.views.monitoring.lost_devices import (
 def history_command(directory: Path, name: str | None, as_json: bool) -> None:
     """Show the recoverable history of a device that lost its disk.
 
-    'Recovered' entries came from peers. 'Shown by wristbands' lists lost taps reconstructed from wristband
-    records. 'Missing' entries are known to have existed. Read-only; safe while the device is running.
+    Lists the log entries recovered from other devices, the lost taps that could be reconstructed from wristbands, and
+    the number of entries that are still missing. Read-only; safe while the device is running.
 
     \b
     Examples:
@@ -61,7 +63,7 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
 
 def history_lines(history: LostDeviceHistory) -> list[str]:
     """Format the report. Amounts are in minor units if the venue configuration is unavailable."""
-    recovery, money = history.recovered, _amount_formatter(history)
+    recovery, money = history.recovered, money_format(history.currency)
     lines = []
     for device in recovery.devices:
         revoked = ", REVOKED" if device.serial in recovery.revoked else ""
@@ -70,12 +72,15 @@ def history_lines(history: LostDeviceHistory) -> list[str]:
     lines.append(f"Recovered: {_sums_text(recovery.held, money)}")
     if recovery.not_counted:
         lines.append(f"  of which not charged to wristbands: {_sums_text(recovery.not_counted, money)}")
-    lines += _gap_lines("Shown by wristbands only", recovery.shown, history)
-    lines += _gap_lines("Shown by wristbands as sums of taps that end at this device", recovery.together, history)
+    lines += _gap_lines("Reconstructed from wristbands", recovery.shown, history)
+    lines += _gap_lines("Reconstructed as totals, which may include taps at other devices", recovery.together, history)
     lines += _gap_lines("Aborted by the device, to be credited to the guest", recovery.given_up, history)
-    lines += _gap_lines("Written by an unknown device, possibly this one", recovery.perhaps, history)
+    lines += _gap_lines("Taps at an unknown device, possibly this one", recovery.perhaps, history)
     if recovery.hearsay:
-        lines.append(f"Attributed to it without a valid signature: {_unproven_text(recovery.hearsay, money)}")
+        lines.append(
+            "Wristband records that name this device, without a valid signature: "
+            f"{_unproven_text(recovery.hearsay, money)}"
+        )
     return lines + _unknown_lines(recovery, money)
 
 
@@ -84,7 +89,7 @@ def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
     text = f"log {log.log_id.hex()} {lane}: {log.entries} of {log.known_entries} known entries"
     if log.first_time_ms is not None and log.last_time_ms is not None:
         first, last = (format_time(ms, "%Y-%m-%d %H:%M UTC") for ms in (log.first_time_ms, log.last_time_ms))
-        text += f", {first} to {last} by its clock"
+        text += f", {first} to {last} (device clock)"
     if not log.missing:
         return text
     sales = "amount unknown" if log.missing_sales_minor is None else f"sales of {money(log.missing_sales_minor)}"
@@ -94,19 +99,19 @@ def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
 def _gap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], history: LostDeviceHistory) -> list[str]:
     if not witnessed_gaps:
         return []
-    money = _amount_formatter(history)
+    money = money_format(history.currency)
     lines = [f"{title}: {_total_text(witnessed_gaps, money)}"]
     for witnessed in witnessed_gaps:
-        gap, entry = witnessed.gap, witnessed.shown_in
+        gap, entry, number = witnessed.gap, witnessed.shown_in, wristband_number(witnessed.card)
         seqs = f"{gap.first_seq}" if gap.writes == 1 else f"{gap.first_seq} to {gap.last_seq}"
         tap = f"{history.names[entry.log_id]!r} {entry.log_id.hex()[:8]}:{entry.seq}"
-        lines.append(f"  wristband {witnessed.card.hex()}, write {seqs}: {_gap_text(witnessed, money)}, read by {tap}")
+        lines.append(f"  wristband {number}, tap {seqs}: {_gap_text(witnessed, money)}, read by {tap}")
     return lines
 
 
 def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
     if witnessed.gap.spent_minor is None or witnessed.gap.credited_minor is None:
-        return "UNKNOWN AMOUNT, the records do not form a single chain"
+        return "UNKNOWN AMOUNT, the wristband's records are inconsistent"
     parts = [("spent", witnessed.gap.spent_minor), ("credited", witnessed.gap.credited_minor)]
     return ", ".join(f"{what} {money(minor)}" for what, minor in parts if minor) or money(0)
 
@@ -114,8 +119,8 @@ def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
 def _unproven_text(records: Sequence[UnverifiedRecord], money: Callable[[int], str]) -> str:
     claimed = [record.said for record in records if record.said is not None]
     spent = sum(gap.spent_minor or 0 for gap in claimed)
-    tail = f". {len(claimed)} of them are from chips without signatures, and say {money(spent)} was spent"
-    return f"{len(records)} records; excluded from the totals{tail if claimed else ''}"
+    tail = f". Those from chips without signatures ({len(claimed)}) show {money(spent)} spent"
+    return f"{len(records)}, excluded from the totals{tail if claimed else ''}"
 
 
 def _total_text(witnessed_gaps: Sequence[WitnessedGap], money: Callable[[int], str]) -> str:
@@ -124,7 +129,7 @@ def _total_text(witnessed_gaps: Sequence[WitnessedGap], money: Callable[[int], s
     unclear = sum(witnessed.gap.spent_minor is None for witnessed in witnessed_gaps)
     tail = f", and {unclear} of unknown amount" if unclear else ""
     writes = sum(witnessed.gap.writes for witnessed in witnessed_gaps)
-    return f"{writes} taps, spent {money(spent)}, credited {money(credited)}{tail}"
+    return f"{format_count(writes, 'tap')}, spent {money(spent)}, credited {money(credited)}{tail}"
 
 
 def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> list[str]:
@@ -140,23 +145,16 @@ def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> lis
     if recovery.shown or recovery.together:
         lines.append("Balances and the ledger include only signed entries, not taps recovered from wristbands alone.")
     if recovery.unseen_sales_minor_max is None:
-        bound = "Their amount is unbounded, because the device could raise balances"
+        bound = "There is no upper limit, because the device could top up wristbands"
     else:
-        bound = f"Sales at most {money(recovery.unseen_sales_minor_max)}: the last known balance of all wristbands"
-    lines.append(f"Unreplicated taps of wristbands that were not used again CANNOT BE KNOWN. {bound}.")
+        bound = f"Such sales total at most {money(recovery.unseen_sales_minor_max)}, the sum of all last known balances"
+    lines.append(f"Taps that never synced CANNOT BE RECOVERED unless the wristband is used again. {bound}.")
     return lines
 
 
 def _sums_text(sums: Sequence[OperationTotal], money: Callable[[int], str]) -> str:
-    texts = [
-        f"{total.taps} x {total.operation.name.lower().replace('_', '-')} ({money(total.amount_minor)})"
-        for total in sums
-    ]
+    texts = [f"{total.taps} x {operation_label(total.operation)} ({money(total.amount_minor)})" for total in sums]
     return ", ".join(texts) or "no taps"
-
-
-def _amount_formatter(history: LostDeviceHistory) -> Callable[[int], str]:
-    return (lambda minor: f"{minor} minor units") if history.currency is None else history.currency.format
 
 
 # -- JSON output -------------------------------------------------------------------------------------------------------

@@ -15,11 +15,13 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.join_sheet import render_code_sheet
+from mesh.commands.labels import format_count, format_entries
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import sync_registry, warn_if_restored
 from mesh.commands.running import run_interruptible
+from mesh.commands.table import format_table
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.join_code import parse_code
@@ -41,6 +43,7 @@ from mesh.spreadsheets.devices import read_device_list
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600
+_DEVICE_HEADINGS: Final = ("Device", "Roles", "Zone")
 _PROGRAMS: Final = ((SELLING, "reader"), ({Role.COURIER}, "courier"), ({Role.GATEWAY}, "gateway"))
 """A device joins the mesh with the first program that one of its roles allows. Each of them can forward."""
 
@@ -83,9 +86,7 @@ def join(
 
 def _print_join_result(joined: JoinResult, directory: Path) -> None:
     echo(f"Joined: {describe_device(joined.certificate)}")
-    imported = (
-        f"{joined.entries} new entries of the venue" if joined.entries else "nothing new: this device is up to date"
-    )
+    imported = f"imported {format_entries(joined.entries)}" if joined.entries else "this device is up to date"
     echo(f"Venue fingerprint {joined.venue_fingerprint}; {imported}.")
     first, *others = suggest_programs(joined.certificate.roles, directory, has_zone=bool(joined.zone))
     echo(f"Next: tapmesh doctor --dir {shlex.quote(str(directory))}, then: {first}")
@@ -121,7 +122,7 @@ def enrol_from_list(
     now_s = time.time()
     if dry_run:
         planned = plan_invitations(authority, assignments, now_s=now_s, anew=anew)
-        echo_lines(map(_format_invitation, planned))
+        echo_lines(_invitation_table(planned))
         echo(f"{sum(invitation.needs_code for invitation in planned)} of {len(planned)} devices would get a code.")
         echo_lines(_mismatch_lines(planned, venue))
         dialogue.end_dry_run()
@@ -133,12 +134,12 @@ def enrol_from_list(
     if page is not None and issued:
         html = render_code_sheet(config.name, authority.root.fingerprint, issued)
         write_new_file(page, html.encode("utf-8"), private=True)
-    for invitation in invitations:
-        echo(_format_invitation(invitation))
-    echo(f"{len(issued)} codes for {len(invitations)} devices. Each works once, for the named device only.")
+    echo_lines(_invitation_table(invitations))
+    created, listed = format_count(len(issued), "code"), format_count(len(invitations), "device")
+    echo(f"Created {created} for {listed}. A code works once, and only for its device.")
     echo_lines(_mismatch_lines(invitations, venue))
     if page is not None and issued:
-        echo(f"To print: {page}. Keep it safe: anyone who has that page can join as these devices.")
+        echo(f"Printable page: {page}. Keep it secret: anyone who has it can join as these devices.")
     if issued:
         echo(f"Next: tapmesh venue welcome --venue {venue}; then on each device: tapmesh join CODE")
 
@@ -152,9 +153,10 @@ def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Ite
         name, differs = enrolled.name, f"{enrolled.name} differs from the list"
         if enrolled.roles != listed.roles:
             yield f"{differs}: enrolled as {_format_roles(enrolled)}, the list says {_format_roles(listed)}."
-            yield "  Nothing was changed. Roles are in its certificate, so it must enrol again: let it run until"
-            yield f"  'tapmesh status' says 'no money', stop it, tapmesh venue retire {name!r} --venue {venue},"
-            yield "  import this list again, and join with the new code in a new directory."
+            yield "  Nothing was changed. To change its roles, enrol it again:"
+            yield "  1. Let it run until 'tapmesh status' shows that all its sales are synced, then stop it."
+            yield f"  2. Run: tapmesh venue retire {name!r} --venue {venue}"
+            yield "  3. Repeat this command, and join with the new code in a new directory."
         if enrolled.zone != listed.zone and listed.zone is not None:
             toml = json.dumps(listed.zone, ensure_ascii=False)
             yield f"{differs}: it joined for {_format_zone(enrolled)}, the list says {_format_zone(listed)}."
@@ -169,15 +171,17 @@ def _format_roles(assignment: DeviceAssignment) -> str:
     return ", ".join(sorted(role.value for role in assignment.roles))
 
 
-def _format_invitation(invitation: InvitationResult) -> str:
+def _invitation_table(invitations: Sequence[InvitationResult]) -> list[str]:
+    rows = [(_code_cell(invitation), *_device_cells(invitation.place)) for invitation in invitations]
+    return format_table([("Join code", *_DEVICE_HEADINGS), *rows])
+
+
+def _code_cell(invitation: InvitationResult) -> str:
     if invitation.code is not None:
-        return f"{invitation.code}  {_format_device(invitation.place)}"
+        return str(invitation.code)
     if invitation.needs_code:
-        action = "would get a new code" if invitation.standing is JoinCodeStatus.OPEN else "would get a code"
-        return f"{action:<29}  {_format_device(invitation.place)}"
-    has_joined = invitation.standing is JoinCodeStatus.JOINED
-    reason = "is already enrolled" if has_joined else "already has a code (--new-codes replaces it)"
-    return f"{'-':<29}  {invitation.place.name} {reason}"
+        return "would get a new code" if invitation.standing is JoinCodeStatus.OPEN else "would get a code"
+    return "already enrolled" if invitation.standing is JoinCodeStatus.JOINED else "has a code (see --new-codes)"
 
 
 @click.command()
@@ -191,7 +195,7 @@ def _format_invitation(invitation: InvitationResult) -> str:
 )
 @click.option("--mdns/--no-mdns", default=True, help="Advertise this office over mDNS [default: yes].")
 @interface_option
-@click.option("--until-all-joined", is_flag=True, help="Exit once every open code has been used.")
+@click.option("--until-all-joined", is_flag=True, help="Exit once all codes have been used.")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 def welcome(
     venue: Path, listen: Endpoint, mdns: bool, interface: str | None, until_all_joined: bool, as_json: bool
@@ -223,12 +227,16 @@ def codes(venue: Path, withdraw: str | None) -> None:
             office.withdraw(plain_name(withdraw), now_s)
         warn_if_restored(venue)
         issued = office.authority.active_devices()
-        for line in sorted(office.lines(), key=lambda line: line.place.name):
-            echo(f"{code_status(line, issued, now_s).value:<14} {_format_device(line.place)}")
+        lines = sorted(office.lines(), key=lambda line: line.place.name)
+        rows = [(code_status(line, issued, now_s).value, *_device_cells(line.place)) for line in lines]
+    if rows:
+        echo_lines(format_table([("Status", *_DEVICE_HEADINGS), *rows]))
+    else:
+        echo("There are no join codes yet. Create them with 'tapmesh venue enrol --from'.")
 
 
-def _format_device(assignment: DeviceAssignment) -> str:
-    return f"{assignment.name} ({_format_roles(assignment)}){f' in {assignment.zone}' if assignment.zone else ''}"
+def _device_cells(assignment: DeviceAssignment) -> tuple[str, str, str]:
+    return assignment.name, _format_roles(assignment), assignment.zone or ""
 
 
 @click.command()
@@ -243,4 +251,4 @@ def root(venue: Path, out: Path) -> None:
         identity = load_identity(venue / MANAGER_DIRECTORY)
         source = identity.directory / "root.pem"
         write_new_file(out, read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the venue's root certificate"))
-    echo(f"Written to {out}: venue fingerprint {identity.root.fingerprint}")
+    echo(f"Wrote the root certificate to {out}. Venue fingerprint {identity.root.fingerprint}")

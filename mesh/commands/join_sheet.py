@@ -30,8 +30,8 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
         f'<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         f"<title>Join codes: {escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
-        f"<p>Venue fingerprint {escape(fingerprint)}. Each code is good for one device, once. On the device: "
-        f"<b>tapmesh join CODE</b>. Keep this page secret, and destroy it once all devices have joined.</p>\n"
+        f"<p>Venue fingerprint {escape(fingerprint)}. Each code works once, for one device. On the device, run "
+        "<b>tapmesh join CODE</b>. Keep this page secret, and destroy it once all devices have joined.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 

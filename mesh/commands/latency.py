@@ -36,15 +36,15 @@ FINGERPRINT_DIGITS_SHOWN: Final = 8
 """Digits shown for readers that share a name, and the shortest prefix that `--reader` accepts."""
 LABELS: Final = {
     Measure.TOTAL: "whole tap",
-    Measure.OWN: "our share",
-    Measure.REFUSED: "refused taps",
+    Measure.OWN: "software overhead",
+    Measure.REFUSED: "declined taps",
     Measure.UNFINISHED: "unfinished taps",
-    Measure.SENSE: "wristband found",
-    Measure.PAINTED: "screen painted",
+    Measure.SENSE: "wristband detection",
+    Measure.PAINTED: "screen update",
     Measure.DISK: "disk",
-    Measure.STORE: "another write of this reader",
-    Measure.VIEWS: "processing peers' entries",
-    Measure.LOOP: "program busy with something else",
+    Measure.STORE: "another write on this reader",
+    Measure.VIEWS: "processing synced entries",
+    Measure.LOOP: "other tasks",
     Measure.COLLECTOR: "garbage collection",
 }
 
@@ -168,7 +168,7 @@ def report_lines(report: LatencyReport) -> list[str]:
     venue = report.venue
     if not venue.distributions:
         return ["No taps were measured in this device's logs. A reader first reports ten seconds after its first tap."]
-    lines = [*_tables(venue), "", "Readers, whole tap (--reader NAME shows one by stage)"]
+    lines = [*_tables(venue), "", "Whole tap by reader (--reader NAME shows its stages)"]
     lines += [
         _format_row(f"  {_reader_label(reader, report.readers)}", reader.latency, Measure.TOTAL)
         for reader in report.readers
@@ -186,8 +186,8 @@ def _tables(latency: LatencyStats) -> list[str]:
         measured = [measure for measure in measures if measure in latency.distributions]
         return [_format_row(indent + measure_label(measure), latency, measure) for measure in measured]
 
-    heading = f"{'milliseconds':<34}{'taps':>8}" + "".join(f"{name.replace('_', '.'):>9}" for name in QUANTILES)
-    return [heading, *rows(TOTALS, ""), "", "Stages", *rows(STAGES), "", "Inside them, waiting for", *rows(CAUSES)]
+    heading = f"{'Latency in ms':<34}{'Taps':>8}" + "".join(f"{name.replace('_', '.'):>9}" for name in QUANTILES)
+    return [heading, *rows(TOTALS, ""), "", "Stages", *rows(STAGES), "", "Time spent waiting for", *rows(CAUSES)]
 
 
 def measure_label(measure: Measure) -> str:
@@ -199,7 +199,7 @@ def _tail_lines(venue: LatencyStats) -> list[str]:
     if not tail:
         return []
     slow_ms = venue.quantile_us(Measure.TOTAL, TAIL_QUANTILE) / 1000
-    lines = ["", f"What made the slowest taps slow (the slowest of each 64, where it took {slow_ms:.0f} ms or longer)"]
+    lines = ["", f"Causes of slow taps (the slowest tap in every 64, if it took {slow_ms:.0f} ms or more)"]
     for cause in tail:
         each_ms = cause.excess_us / cause.taps / 1000
         lines.append(f"  {cause.taps:>5} x {measure_label(cause.measure)}, {each_ms:.0f} ms more than usual")

@@ -12,7 +12,7 @@ import plotille
 from mesh.entries.latency import LatencyStats
 from mesh.entries.latency_body import Measure
 
-CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("our share", "o", "magenta", Measure.OWN))
+CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
 _AXIS_COLUMNS: Final = 13
 """Width of plotille's y axis labels."""
 _TICK_COLUMNS: Final = 10

@@ -13,7 +13,8 @@ import trio
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import read_config
+from mesh.commands.publish import office_command, read_config
+from mesh.commands.table import format_table
 from mesh.core.currency import Currency, currency_of
 from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits
 from mesh.errors import LocalError
@@ -52,7 +53,7 @@ class NoMorePeriods(LocalError):
 @click.option(
     "--periods",
     type=click.IntRange(0, ALLOWANCE_PERIOD_MAX),
-    help="Further periods for which a wristband stays usable offline.",
+    help="Further periods (days) for which a wristband stays usable offline.",
 )
 @click.option("--top-up-cap", metavar="AMOUNT", help="Maximum amount per top-up.")
 @click.option("--payout-cap", metavar="AMOUNT", help="Maximum amount per payout.")
@@ -69,9 +70,9 @@ class NoMorePeriods(LocalError):
 def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, currency: str, **options: Any) -> None:
     """Show, set or suggest offline limits and till caps.
 
-    Each tap counts towards a wristband's offline limits, which reset once its latest tap is acknowledged as settled.
-    Above a limit, the reader asks the settlement service and declines if there is no response. Caps on tills (top-up
-    stations) apply online too, and a device that exceeds them is reported.
+    Offline limits cap what a wristband can spend until its taps are settled. Above a limit, the reader asks the
+    settlement service for approval, and declines the tap if there is no response. Till caps on top-ups and payouts
+    always apply, and a till that exceeds them is reported. A period is normally one day: see --next-period.
 
     \b
     Examples:
@@ -92,33 +93,29 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
         if changes != DEFAULT_LIMITS:
             config = trio.run(partial(edit_document, venue, ConfigEdit(limits=changes)))
         echo_lines(limit_lines(config))
+        if changes != DEFAULT_LIMITS:
+            echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
 def limit_lines(config: VenueConfig) -> list[str]:
-    """Format the limits and caps, marking defaults with "(usual)"."""
-    limits, caps, configured = config.limits, config.caps, config.stated
-
-    def marked(text: str, value: int | None) -> str:
-        return text if value is not None else f"{text} (usual)"
-
-    money, window = config.currency.format, format_length(limits.velocity_window_s)
+    """Format the limits and caps as a table that marks defaults and names each limit's option."""
+    limits, caps, stated, money = config.limits, config.caps, config.stated, config.currency.format
+    velocity = f"{limits.velocity_taps_max} per {format_length(limits.velocity_window_s)}"
+    settings = (
+        ("Offline spending per wristband", money(limits.ceiling_minor), stated.offline_ceiling_minor, "--ceiling"),
+        ("Offline taps per wristband", str(limits.taps_max), stated.offline_taps_max, "--taps"),
+        ("Offline tap rate per wristband", velocity, stated.velocity_taps_max, "--velocity"),
+        ("Further periods usable offline", str(limits.periods), stated.allowance_periods, "--periods"),
+        ("Single top-up", money(caps.top_up_minor), stated.top_up_cap_minor, "--top-up-cap"),
+        ("Till top-ups per period", money(caps.till_top_ups_minor), stated.till_top_ups_cap_minor, "--till-top-ups"),
+        ("Single payout", money(caps.payout_minor), stated.payout_cap_minor, "--payout-cap"),
+        ("Till payouts per period", money(caps.till_payouts_minor), stated.till_payouts_cap_minor, "--till-payouts"),
+        ("Reimbursement per cloned wristband", money(caps.copy_minor), stated.copy_cap_minor, "--copy-cap"),
+    )
+    rows = [(label, text, "(default)" if value is None else "", option) for label, text, value, option in settings]
     return [
-        "A wristband that stays offline",
-        marked(f"  spends at most {money(limits.ceiling_minor)}", configured.offline_ceiling_minor),
-        marked(f"  makes at most {limits.taps_max} taps", configured.offline_taps_max),
-        marked(f"  and at most {limits.velocity_taps_max} within {window}", configured.velocity_taps_max),
-        marked(
-            f"  in the period of its last renewal and {limits.periods} more; this is period {limits.period}",
-            configured.allowance_periods,
-        ),
-        "A till",
-        marked(f"  puts at most {money(caps.top_up_minor)} on a wristband in one tap", configured.top_up_cap_minor),
-        marked(f"  and {money(caps.till_top_ups_minor)} in a period", configured.till_top_ups_cap_minor),
-        marked(f"  pays out at most {money(caps.payout_minor)} in one tap", configured.payout_cap_minor),
-        marked(f"  and {money(caps.till_payouts_minor)} in a period", configured.till_payouts_cap_minor),
-        marked(
-            f"The venue reimburses at most {money(caps.copy_minor)} of a clone's purchases", configured.copy_cap_minor
-        ),
+        *format_table([("Limit", "Maximum", "", "Option"), *rows], "<><"),
+        f"Current period: {limits.period}. Start a new one each day with 'tapmesh venue limits --next-period'.",
         *chip_limit_lines(config),
     ]
 
@@ -152,9 +149,8 @@ def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str,
         currency.format(amount).removeprefix(f"{currency.code} ")
         for amount in (suggestion.per_tap_cap_minor, limits.ceiling_minor)
     )
-    echo(
-        f"For guests who spend {currency.format(profile.spend_minor)} a day, {options['offline']} offline at the most:"
-    )
+    spend = currency.format(profile.spend_minor)
+    echo(f"Suggested limits for guests who spend {spend} a day, and outages of up to {options['offline']}:")
     directory = "./event" if venue is None else venue
     velocity = f"{limits.velocity_taps_max}/{format_length(limits.velocity_window_s)}"
     echo(f"  tapmesh venue edit --venue {directory} --per-tap-cap {cap}")

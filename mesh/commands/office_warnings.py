@@ -15,7 +15,7 @@ from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
 from mesh.views.config.seller import SELLER_OPTIONS
 
-_LABELS: Final = {
+FIELD_OPTIONS: Final = {
     "per_tap_cap_minor": "--per-tap-cap",
     "offline_ceiling_minor": "--ceiling",
     "offline_taps_max": "--taps",
@@ -27,6 +27,8 @@ _LABELS: Final = {
     "till_top_ups_cap_minor": "--till-top-ups",
     "till_payouts_cap_minor": "--till-payouts",
     "copy_cap_minor": "--copy-cap",
+    "cash_rounding_minor": "--cash-rounding",
+    "confirm_top_up_minor": "--confirm-top-up-above",
     "fiscal": "--fiscal",
     "card_mac_key": "--allow-ntag",
     **SELLER_OPTIONS,
@@ -44,12 +46,12 @@ def merge_lines(view: VenueConfigView, before: Sequence[bytes]) -> Iterator[str]
     for edit in differences(field_values(before), field_values(changes)):
         if edit not in lost:
             old, new = (_format_value(edit.field, value, config.currency) for value in (edit.value, edit.current))
-            yield f"Learned from the mesh: {_LABELS.get(edit.field, edit.field)} is now {new} (was {old})."
+            yield f"Received from the devices: {FIELD_OPTIONS.get(edit.field, edit.field)} is now {new} (was {old})."
     if lost:
         yield "CONFLICT: two offices, or an office and its restored copy, edited the same setting:"
         for edit in lost:
             old, new = (_format_value(edit.field, value, config.currency) for value in (edit.value, edit.current))
-            yield f"  {_LABELS.get(edit.field, edit.field)}: {new} applies; the edit to {old} was lost"
+            yield f"  {FIELD_OPTIONS.get(edit.field, edit.field)}: {new} applies; the edit to {old} was lost"
         yield "  Set the value that you want with 'tapmesh venue edit' or 'venue limits', then publish again."
 
 
@@ -58,7 +60,7 @@ def _format_value(field: str, value: object, currency: Currency) -> str:
         case None:
             return "'no such zone'" if field.startswith(ZONE_PREFIX) else "the default"
         case bytes():
-            return "one office's key"  # Keys are secret.
+            return "a secret key"
         case int() if field.endswith("_minor"):
             return currency.format(value)
         case _:
@@ -97,7 +99,7 @@ def unreached_lines(result: PublishingRound) -> Iterator[str]:
         if names := [device.name for device in unreached if (device.node in result.discovered) == is_discovered]:
             yield f"  {heading}:"
             yield from name_lines(names)
-    yield "  They catch up from any device or phone that has the update. To be sure, publish again near them."
+    yield "  They can get updates from other devices or a courier. To be sure, publish again on their network."
 
 
 def unknown_zone_lines(result: PublishingRound, zones: Collection[str]) -> Iterator[str]:

@@ -25,7 +25,7 @@ venue_option = click.option(
     "--venue",
     type=DIRECTORY,
     callback=_resolve_venue,
-    help="Event directory created by 'venue init' [default: the one here, or else the one last used].",
+    help="Event directory created by 'venue init' [default: found in the current directory, or the last one used].",
 )
 dir_option = click.option("--dir", "directory", type=DIRECTORY, required=True, help="Device directory.")
 existing_dir_option = click.option(

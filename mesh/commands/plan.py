@@ -32,7 +32,7 @@ from mesh.shell.system.files import read_file
 @click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers in a zone; repeatable.")
 @click.option("--gateway", "gateways", multiple=True, metavar="ZONE", help="Zone with a gateway; repeatable.")
 @click.option("--network", "networks", multiple=True, metavar="ZONE,ZONE", help="Zones on one network; repeatable.")
-@click.option("--outage", "outages", multiple=True, metavar="ZONE=6m/40m", help="Offline 6 minutes in 40, on average.")
+@click.option("--outage", "outages", multiple=True, metavar="ZONE=6m/40m", help="Offline for 6 of every 40 minutes.")
 @click.option(
     "--blackout",
     "blackouts",
@@ -102,7 +102,7 @@ def _load_plan(path: Path | None, options: dict[str, Any]) -> tuple[PlanDraft, V
     draft = _apply_options(PlanDraft() if plan_file is None else plan_file.draft, options)
     if not draft.zones:
         raise BadPlan(
-            "There is no venue to plan yet: pass a plan file, or list the zones as in --zone main=12 --zone "
+            "No zones were given: pass a plan file, or list the zones as in --zone main=12 --zone "
             "forest=4. 'tapmesh plan --example > venue-plan.toml' writes a template"
         )
     try:

@@ -8,6 +8,7 @@ from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Final
 
+from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.core.currency import Currency
 from mesh.limits import PRICES_CSV_BYTES_MAX
@@ -33,7 +34,7 @@ class PricePreview:
 
     def present(self, dialogue: ImportDialogue, more_advice: Iterable[str] = ()) -> None:
         """Print the changes and warnings, and have the operator confirm a suspicious list."""
-        unchanged = f"The price list is unchanged: {len(self.rows)} products."
+        unchanged = f"The price list is unchanged: {format_count(len(self.rows), 'product')}."
         dialogue.print_lines([*self.review.changes, unchanged if self.is_unchanged else self.review.summary])
         dialogue.print_lines([*self.advice, *more_advice, *self.review.warnings])
         if self.review.warnings and not self.is_unchanged:

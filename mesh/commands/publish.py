@@ -17,6 +17,7 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
+from mesh.commands.labels import format_count
 from mesh.commands.office_warnings import merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -52,7 +53,7 @@ class Publication:
 
     @property
     def summary(self) -> str:
-        return f"Published: the changes reached {_format_names(self.reached)}, and will spread from there."
+        return f"Published to {_format_names(self.reached)}. Devices pass the changes on to each other."
 
     async def run(self, program: Program) -> None:
         view = program.device.venue
@@ -92,7 +93,7 @@ def network_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
         interface_option,
         click.option("--mdns/--no-mdns", default=True, help="Discover devices over mDNS [default: yes]."),
-        click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Extra peer address; repeatable."),
+        click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Address of a device; repeatable."),
     ):
         command = option(command)
     return command
@@ -152,8 +153,8 @@ def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str 
     if not publication.reached:
         raise NoDeviceReached(
             "no device was reached: nothing was published or fetched. Is this machine on the devices' network? To "
-            f"publish by file, run 'tapmesh venue starter --venue {venue} --out news.starter', then on any device, "
-            "even a running one: 'tapmesh device load news.starter --dir DIR'"
+            f"publish by file, run 'tapmesh venue starter --venue {venue} --out update.starter', then on any device, "
+            "even a running one: 'tapmesh device load update.starter --dir DIR'"
         )
 
 
@@ -176,7 +177,7 @@ def try_publish(
 def fetch_entries(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> Publication:
     """Sync before a command that depends on the devices' entries. Prints only to standard error."""
     open_authority(venue / AUTHORITY_DIRECTORY)
-    click.echo("Fetching new entries from the devices.", err=True)
+    click.echo("Fetching updates from the devices.", err=True)
     publication = sync_with_devices(venue, peers, interface, mdns=mdns, quiet=True)
     print_registry_update(publication.recovery)
     return publication
@@ -190,7 +191,7 @@ def office_command(venue: Path, *words: str) -> str:
 def publishing_advice(venue: Path, problem: str) -> str:
     return (
         f"{problem}. On the devices' network, run: {office_command(venue, 'venue', 'publish')}\n"
-        f"Or publish by file: {office_command(venue, 'venue', 'starter')} --out news.starter"
+        f"Or publish by file: {office_command(venue, 'venue', 'starter')} --out update.starter"
     )
 
 
@@ -215,25 +216,25 @@ def sync_registry(venue: Path) -> None:
 
 def warn_if_restored(venue: Path) -> None:
     if open_authority(venue / AUTHORITY_DIRECTORY).is_restored:
-        echo(f"{venue} was restored from a backup or moved: any later change is not known here yet.")
+        echo(f"{venue} was restored from a backup or moved: later changes may be missing. Run 'tapmesh venue publish'.")
 
 
 def print_registry_update(recovery: RegistryRecovery) -> None:
     """Print the devices and revocations recovered from the mesh, if any, to standard error."""
     lines = []
     if recovery.devices:
-        lines.append(f"Learned from the mesh: {len(recovery.devices)} devices missing from this office's registry.")
+        lines.append(f"Found {format_count(len(recovery.devices), 'device')} that this office did not know:")
         lines += [f"  {describe_device(certificate)}" for certificate in recovery.devices]
     if recovery.revoked:
-        lines.append(f"Learned from the mesh: {len(recovery.revoked)} revocations.")
+        lines.append(f"Found {format_count(len(recovery.revoked), 'revocation')} that this office did not know.")
     if recovery.name_clashes:
         lines.append("Several devices share a name. Retire or revoke the wrong one by its fingerprint:")
         lines += [f"  {describe_device(certificate)}" for certificate in recovery.name_clashes]
     if recovery.was_restored:
-        lines.append("This office was restored from a backup and has caught up with the devices that it reached.")
+        lines.append("This office was restored from a backup and is now in sync with the devices that it reached.")
         lines.append("  If a newer device has not synced with any of them, connect it and publish again.")
     if recovery.voided_codes:
-        lines.append(f"Voided the codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
+        lines.append(f"Cancelled the join codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
         lines.append("  so unknown devices may have used them. 'venue enrol --from' issues new ones.")
     for line in lines:
         click.echo(line, err=True)

@@ -76,8 +76,8 @@ class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
     "cuts",
     type=_CutoffType(),
     multiple=True,
-    help="Entries that stay valid: 'held' (all that the office has now; the default for a first revocation), 'none', "
-    "or LOG:SEQ (that entry and everything that the device signed before it; repeatable).",
+    help="Cutoff: which of the device's entries stay valid. 'held' (all that the office has now; the default for a "
+    "first revocation), 'none', or LOG:SEQ (everything up to that entry; repeatable).",
 )
 @click.option("--list", "list_entries", is_flag=True, help="List the device's entries with their LOG:SEQ, and exit.")
 @click.option(
@@ -105,9 +105,9 @@ def revoke_command(
     NAME is the device's name or fingerprint. Run 'tapmesh venue publish' first, so that the office has the device's
     entries, and again afterwards (or use --out); peers then disconnect the device. Its name can be reused.
 
-    The device's bar is paid for all sales, but entries after the cutoff change no wristband's account. For a stolen
-    device, find its last entry before the theft with --around, and pass that to --cut. Otherwise the thief's entries
-    stay valid and vouch for forged balances. The effect is shown before anything is signed.
+    Entries after the cutoff do not change any wristband's balance, but the bar is still paid for its sales. For a
+    stolen device, find its last entry before the theft with --around, and pass that to --cut. Otherwise the thief's
+    entries and forged balances stay valid. The effect is shown before anything is signed.
 
     \b
     Examples:
@@ -135,7 +135,7 @@ def revoke_command(
     print_registry_update(result.recovery)
     _print_revocation(result)
     if out is not None:
-        echo(f"Written to {out}: import it on any device with 'tapmesh device load', and it spreads from there.")
+        echo(f"Wrote {out}. Import it on any device with 'tapmesh device load'; that device passes it on.")
     echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
 
 
@@ -159,22 +159,25 @@ def retire_command(name: str, venue: Path) -> None:
         trio.run(sign_retirements, venue)
     echo(
         f"{'Retired' if is_new else 'Already retired'}: {describe_device(certificate)}. Its name can be reused; its "
-        "join code is void."
+        "join code no longer works."
     )
     command, fingerprint = partial(office_command, venue), certificate.fingerprint
     echo(f"Not published yet. Run: {command('venue', 'publish')}")
     if certificate.roles & SELLING:
-        echo(f"Nights wait for it until it is written off. Run: {command('night', 'write-off', fingerprint)}")
-    echo(f"For a replacement's join code, keep {certificate.name!r} on your device list and enrol that list again.")
+        echo(
+            "A night cannot be completed until this device is written off. Run: "
+            f"{command('night', 'write-off', fingerprint)}"
+        )
+    echo(f"To enrol a replacement, keep {certificate.name!r} on your device list and repeat 'venue enrol --from'.")
     echo(f"If the old device reappears, run: {command('venue', 'revoke', fingerprint)}")
 
 
 @click.command("rotate-bundle-key")
 @venue_option
 def rotate_command(venue: Path) -> None:
-    """Rotate the key that encrypts courier bundles.
+    """Replace the key that encrypts the data that couriers carry.
 
-    Every active device except couriers receives the new key, and old bundles stay readable. Revoking a device rotates
+    Every active device except couriers receives the new key, and older data stays readable. Revoking a device replaces
     the key automatically.
     """
     with exit_on_error():
@@ -211,16 +214,16 @@ def _review(preview: RevocationPreview, *, is_confirmed: bool) -> None:
 def _print_revocation(result: RevocationResult) -> None:
     device, number = describe_device(result.device), result.statement.number
     if result.is_new:
-        echo(f"Revoked: {device}, by statement {number}.")
+        echo(f"Revoked: {device} (revocation {number}).")
     else:
-        change = "Nothing was changed" if result.rotated is None else "The bundle key still had to be rotated"
-        echo(f"{device} was already revoked, by statement {number}. {change}.")
+        change = "Nothing was changed" if result.rotated is None else "The pending key rotation is now complete"
+        echo(f"{device} was already revoked (revocation {number}). {change}.")
     if result.rotated is not None:
         _print_rotation(result.rotated)
 
 
 def _print_rotation(rotated: KeyRotation) -> None:
     recipients = ", ".join(rotated.holders) or "nobody"
-    echo(f"Bundle key: generation {rotated.name.generation} ({rotated.name.key_id.hex()}), for {recipients}.")
+    echo(f"New key for courier data (generation {rotated.name.generation}), issued to {recipients}.")
     for name in rotated.left_out:
         echo(f"  {name!r} cannot receive the key: its certificate's link key is unusable. Enrol it again.")

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 
 from mesh.commands.device import describe_device
 from mesh.commands.inspection import format_time
+from mesh.commands.labels import format_count, format_entries, money_format, operation_label
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.sale import decode_sale
 from mesh.entries.table import kind_name
@@ -56,7 +57,7 @@ def timeline_lines(record: DeviceRecord, around_ms: int | None) -> Iterator[str]
     if any(row.is_backdated or row.is_forked or row.is_unlinked for row in rows[:split]):
         yield "The order of the earlier entries is in doubt. See the notes in --list, and choose the last one to keep."
     else:
-        yield f"To keep what it signed before that time: --cut {rows[split - 1].position if split else 'none'}"
+        yield f"To keep the entries before that time: --cut {rows[split - 1].position if split else 'none'}"
     yield "A thief can set the clock. Check with the staff that the last entry to keep is theirs."
 
 
@@ -74,7 +75,7 @@ def _describe(entry: HistoryEntry, money: _Money) -> str:
     with suppress(PeerError):
         if entry.kind == Kind.TAP and (cards := wristbands_of(entry)):
             tap = decode_tap(entry.body)
-            return f"{_operation(tap.operation)} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
+            return f"{operation_label(tap.operation)} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
         if entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             return f"receipt {sale.number}, {money(sum(tender.amount_minor for tender in sale.tenders))}"
@@ -91,7 +92,7 @@ def preview_lines(preview: RevocationPreview) -> Iterator[str]:
         yield from (f"  {line}" for line in _effect_lines(preview.effect, money))
     else:
         yield f"The cutoff for {describe_device(record.device)} stays as it is."
-    yield from (f"Warning: {line}" for line in _warnings(preview.plan))
+    yield from (f"WARNING: {line}" for line in _warnings(preview.plan))
 
 
 def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
@@ -105,7 +106,7 @@ def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
     for row in [row for row in rows if row.entry.id not in valid][:1]:
         yield f"First invalid entry:{_row_line(row, money)}"
     if cutoff:
-        yield f"Logs with valid entries: {len(cutoff)}."
+        yield f"The cutoff keeps entries in {format_count(len(cutoff), 'log')}."
     if not rows or rows[-1].entry.id in valid:
         yield "Entries that this office has not received yet will be invalid. To accept them later, sync with"
         yield "'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them, including a thief's."
@@ -115,7 +116,7 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     for label, kinds in (("Invalidated", effect.invalidated_kinds), ("Reinstated", effect.reinstated_kinds)):
         if kinds:
             yield f"{label} entries: {_summarise_kinds(kinds)}."
-    for text, transactions in (("no longer count", effect.invalidated), ("count again", effect.reinstated)):
+    for text, transactions in (("will no longer count", effect.invalidated), ("will count again", effect.reinstated)):
         if transactions:
             yield f"{_summarise_transactions(transactions, money)} {text}."
     if effect.approvals:
@@ -136,10 +137,10 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
             yield f"{label}: {_shorten([wristband_number(card) for card in cards])}."
     if effect.uncorroborated:
         yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
-        yield "They are branches of double spends that no other device witnessed, and may be a thief's inventions."
+        yield "They belong to double spends that no other device confirmed, so a thief may have forged them."
         yield "If a clone made them, resolve those cases first: see 'tapmesh cases list'."
     if any(tap.operation == Operation.SALE for tap in effect.invalidated):
-        yield "These sales are kept: the bar is paid from suspense, and no wristband is debited."
+        yield "The bar is still paid for these sales, from the suspense account. No wristband is charged."
     if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
         yield "If a guest did pay for one of these top-ups, credit it with 'tapmesh cases credit-top-up'."
 
@@ -148,11 +149,13 @@ def _warnings(plan: CutoffPlan) -> Iterator[str]:
     sync = "Sync with 'tapmesh venue publish', then repeat this command"
     if plan.unstored:
         yield (
-            f"this office lacks {plan.unstored} entries within the cutoff, so their effect is not shown. A log is "
-            f"valid only where all of it up to the cutoff has arrived. {sync} with the same --cut."
+            f"this office lacks {format_entries(plan.unstored)} before the cutoff, so the effect shown is incomplete. "
+            f"A device accepts a log only once it has all entries up to the cutoff. {sync} with the same --cut."
         )
     if plan.lacking:
-        yield f"this office lacks at least {plan.lacking} entries, which will be invalid. {sync} with --cut held."
+        yield (
+            f"this office lacks at least {format_entries(plan.lacking)}, which will be invalid. {sync} with --cut held."
+        )
     if plan.forked:
         yield f"{plan.forked} logs are valid only up to a fork or a bad signature. To keep more, use --cut LOG:SEQ."
     if plan.unordered:
@@ -164,7 +167,7 @@ def _warnings(plan: CutoffPlan) -> Iterator[str]:
         )
     if plan.by_clock:
         yield (
-            f"{plan.by_clock} money entries stay valid only because of their timestamps, which a thief can forge. "
+            f"{plan.by_clock} payment entries stay valid only because of their timestamps, which a thief can forge. "
             "Prefer a --cut that --list shows."
         )
     if plan.left_out:
@@ -173,7 +176,7 @@ def _warnings(plan: CutoffPlan) -> Iterator[str]:
 
 def _money_format(record: DeviceRecord) -> _Money:
     """Fall back to minor units: a broken configuration must not block a revocation."""
-    return (lambda minor: f"{minor} minor units") if record.config is None else record.config.currency.format
+    return money_format(None if record.config is None else record.config.currency)
 
 
 def _summarise_kinds(counts: Mapping[int, int]) -> str:
@@ -184,7 +187,7 @@ def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) 
     sums: dict[Operation, list[int]] = {}
     for transaction in {transaction.entry_id: transaction for transaction in transactions}.values():
         sums.setdefault(transaction.named_operation, []).append(transaction.amount_minor)  # A reissue has two sides.
-    return ", ".join(f"{len(each)} x {_operation(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
+    return ", ".join(f"{len(each)} x {operation_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
 
 
 def _shorten(items: Sequence[str]) -> str:
@@ -194,10 +197,6 @@ def _shorten(items: Sequence[str]) -> str:
 
 def _kind(kind: int) -> str:
     return _KIND_NAMES.get(kind) or kind_name(kind).lower().replace("_", " ")
-
-
-def _operation(operation: Operation) -> str:
-    return operation.name.lower().replace("_", "-")
 
 
 def _time(time_ms: int) -> str:

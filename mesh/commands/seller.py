@@ -61,7 +61,7 @@ def _parse(field: str, typed: str) -> str:
 def describe_seller(config: VenueConfig) -> Iterator[str]:
     """Show the details that receipts carry, and warn of missing ones."""
     if lines := list(seller_lines(config)):
-        yield "Receipts name the seller:"
+        yield "Seller details on receipts:"
         yield from (f"  {line}" for line in lines)
     if (warning := missing_seller_warning(config)) is not None:
         yield f"WARNING: {warning}."

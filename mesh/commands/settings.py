@@ -14,10 +14,13 @@ from typing import Any, Final
 
 import click
 
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.table import format_table
+from mesh.core.text import printable
 from mesh.redaction import redact, redact_address
 from mesh.shell.service import settings
 
+_NOT_SET: Final = "not set: the program's default"
 _SERVICE_COMMAND: Final = "run"
 """Settings files apply only to long-running commands, all of which are called `run`."""
 
@@ -85,9 +88,11 @@ def settings_command(directory: Path, in_json: bool) -> None:
     if in_json:
         echo(json.dumps({spec.key: {"value": value, "from": source} for spec, value, source in rows}))
         return
+    table = [("Setting", "Value", "Source", "Description")]
     for spec, value, source in rows:
-        text = "-" if value is None else json.dumps(value)
-        echo(f"{spec.key:<14} {text:<28} {source:<32} {spec.description}")
+        text = "-" if value is None else printable(json.dumps(value, ensure_ascii=False))
+        table.append((spec.key, text, "default" if source == _NOT_SET else source, spec.description))
+    echo_lines(format_table(table))
     echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
 
 
@@ -102,4 +107,4 @@ def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tup
         return value, spec.variable
     if value is not None:
         return value, str(loaded.sources[spec.key])
-    return None, "not set: the program's default"
+    return None, _NOT_SET

@@ -9,10 +9,12 @@ from pathlib import Path
 import click
 import trio
 
+from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import network_options, try_publish
+from mesh.commands.table import format_table
 from mesh.entries.staff import StaffList
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
@@ -46,20 +48,21 @@ def publish(
     """
     dialogue = ImportDialogue(dry_run)
     with exit_on_error():
-        data = read_list_file(people, csv_bytes_max=STAFF_CSV_BYTES_MAX, meaning="the list of staff")
+        data = read_list_file(people, csv_bytes_max=STAFF_CSV_BYTES_MAX, meaning="the staff list")
         rows = read_staff(data, note=dialogue.note)
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         before = office.views.staff.current()
         if dry_run:
             dialogue.print_lines(_describe_changes(before, plan_staff(office, rows), rows))
-            echo(f"{len(rows)} people would be able to sign in.")
+            echo(f"{format_count(len(rows), 'cashier')} would be able to sign in.")
             dialogue.end_dry_run()
             return
         roster, pins = trio.run(record_staff, venue, rows)
         dialogue.print_lines(_describe_changes(before, roster, rows))
-        for name, pin in pins.items():
-            echo(f"{pin:>8}  {name}")
-        echo(f"{len(roster.cashiers)} people can sign in; {len(pins)} PINs are new and are shown only once.")
+        if pins:
+            echo("New PINs. They are shown only once:")
+            echo_lines(format_table([("PIN", "Cashier"), *((pin, name) for name, pin in pins.items())]))
+        echo(f"{format_count(len(roster.cashiers), 'cashier')} can sign in.")
         if_unreached = "No bar was reached, so none has the new list yet"
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 
@@ -73,10 +76,10 @@ def _describe_changes(before: StaffList | None, after: StaffList, rows: Sequence
             yield f"new: {cashier.name}, with {'the PIN from the list' if row.pin else 'a generated PIN'}"
             continue
         if old.name != cashier.name:
-            yield f"{cashier.name}: was written {old.name!r}"
+            yield f"{cashier.name}: renamed from {old.name!r}"
         if old.hash != cashier.hash:
             yield f"{cashier.name}: new PIN from the list"
-    yield from (f"cannot sign in any more: {cashier.name}" for cashier in previous.values())
+    yield from (f"removed: {cashier.name}" for cashier in previous.values())
 
 
 @staff.command()
@@ -86,7 +89,7 @@ def show(venue: Path) -> None:
     with exit_on_error():
         roster = trio.run(load_office, venue).views.staff.current()
         if roster is None:
-            echo("There is no list of staff yet, so registers need no sign-in. See 'tapmesh staff publish --help'")
+            echo("There is no staff list yet, so registers need no sign-in. See 'tapmesh staff publish --help'")
             return
-        for cashier in roster.cashiers:
-            echo(f"{cashier.number:>4}  {cashier.name}")
+        rows = [(str(cashier.number), cashier.name) for cashier in roster.cashiers]
+        echo_lines(format_table([("No.", "Cashier"), *rows], "><"))

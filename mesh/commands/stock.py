@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -10,10 +10,12 @@ from typing import Any
 import click
 import trio
 
+from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import network_options, try_publish
+from mesh.commands.table import format_table
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
@@ -42,7 +44,7 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
 
     The header row must have the columns bar (device name), product (as in the price list) and number. A negative number
     removes stock. Importing the same list twice records it once, unless --again is given. An unknown bar causes a
-    warning, which you must confirm on a terminal.
+    warning and, on a terminal, a prompt.
 
     \b
     Examples:
@@ -66,13 +68,12 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
                 dialogue.end_dry_run()
                 return
         if not (is_new and trio.run(partial(record_delivery, venue, quantities, again=again))):
-            echo("This was recorded before, so nothing changed. For a repeat delivery, add --again.")
+            echo("This delivery is already recorded, so nothing changed. For a repeat delivery, add --again.")
             return
-        lines = "1 line" if len(quantities) == 1 else f"{len(quantities)} lines"
-        echo(f"Recorded {lines}, for {', '.join(bars)}.")
+        echo(f"Recorded {format_count(len(quantities), 'line')} for {', '.join(bars)}.")
         enrolled = _enrolled_bars(office)
         if unknown := [bar for bar in bars if bar not in enrolled]:
-            echo(f"No bar has this name yet; a device enrolled under it gets that stock: {', '.join(unknown)}.")
+            echo(f"Not enrolled yet: {', '.join(unknown)}. The stock is assigned when a bar of that name joins.")
         if_unreached = "No device was reached, so the settlement service has not received the delivery yet"
         try_publish(venue, **network, subject="deliveries", if_unreached=if_unreached)
 
@@ -83,7 +84,7 @@ def _read_quantities(
     catalogue = office.views.catalogue.current()
     if catalogue is None:
         raise LocalError(
-            "there is no price list yet to look the products up in: nothing was recorded. See 'tapmesh catalogue "
+            "there is no price list yet, so nothing was recorded. Publish one first: see 'tapmesh catalogue "
             "publish --help'"
         )
     products = {product.name: product.number for product in catalogue.products}
@@ -96,11 +97,12 @@ def _enrolled_bars(office: OfficeState) -> list[str]:
     return [device.name for device in office.views.devices.all() if device.roles & SELLING]
 
 
-def _describe_movements(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Iterator[str]:
-    delivered = office.views.stock.delivered()
+def _describe_movements(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> list[str]:
+    delivered, rows = office.views.stock.delivered(), [("Bar", "Product", "Before", "Change", "Total delivered")]
     for (bar, product), quantity in quantities.items():
         before, name = delivered.get((folded_name(bar), product), 0), product_name(office.views.catalogue, product)
-        yield f"{bar}: {quantity:+} {name}; delivered in total {before + quantity}, was {before}"
+        rows.append((bar, name, str(before), f"{quantity:+}", str(before + quantity)))
+    return format_table(rows, "<<>")
 
 
 @stock.command()
@@ -119,5 +121,6 @@ def show(venue: Path) -> None:
     }
     if not delivered:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
-    for (bar, product), quantity in sorted(delivered.items()):
-        echo(f"{bar:<24}  {product:<32}  {quantity:>7}")
+        return
+    rows = [(bar, product, str(quantity)) for (bar, product), quantity in sorted(delivered.items())]
+    echo_lines(format_table([("Bar", "Product", "Delivered"), *rows], "<<>"))

@@ -11,8 +11,9 @@ import trio
 
 from mesh.commands.approvals import approvals_command, release_command
 from mesh.commands.default_venue import remember_venue
-from mesh.commands.device import describe_device
+from mesh.commands.device import describe_device, format_roles
 from mesh.commands.join import codes, enrol_from_list, root, welcome
+from mesh.commands.labels import format_entries
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
@@ -20,6 +21,7 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import moved, office_command, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.seller import describe_seller, seller_changes, seller_options
+from mesh.commands.table import format_table
 from mesh.commands.vouchers import vouchers
 from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
@@ -47,8 +49,8 @@ from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
 from mesh.views.config.document import VenueConfig
 
-_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Name of a bar area; repeatable.")
-_ROUNDING_HELP = "Smallest coin, to which cash payments are rounded, for example 0.05; or 'none'"
+_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
+_ROUNDING_HELP = "Round cash payments to this amount, for example 0.05, or 'none'"
 _ROLES = click.option(
     "--role",
     "roles",
@@ -91,7 +93,7 @@ venue.add_command(release_command)
 @click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
 @_ZONES
 @click.option("--per-tap-cap", "cap", required=True, help="Maximum amount per tap, for example 50 or 49.50.")
-@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP} [default: as is usual for the currency].")
+@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP} [default: depends on the currency].")
 @click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
 @click.option(
     "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
@@ -109,8 +111,8 @@ def init(
 ) -> None:
     """Create an event in the new directory DIRECTORY.
 
-    Generates the certificate authority, the first manager device and the venue configuration. Keep DIRECTORY/authority
-    off the mesh and back it up. Without its key you cannot enrol or revoke devices, and anyone who has it can.
+    Generates the venue's root key, the first manager device and the venue configuration. Back up DIRECTORY/authority
+    and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
     """
     with exit_on_error():
         money, zones = known_currency(currency), _zone_names(zones)
@@ -122,10 +124,10 @@ def init(
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
         config = read_config(directory)
     remember_venue(directory)
-    echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
+    echo(f"Created the event {name!r} in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
-    echo(f"At most {money.format(cap_minor)} per tap; zones: {', '.join(sorted(set(zones)))}.")
+    echo(f"Per-tap cap: {money.format(cap_minor)}. Zones: {', '.join(sorted(set(zones)))}.")
     echo_lines(_rounding_lines(config))
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
@@ -174,7 +176,7 @@ def enrol_command(
                 _enrol_one(plain_name(name), granted, venue, paths)
             case _:
                 raise BadEnrolmentOptions(
-                    "pass either NAME and --role for one device, or --from for a list; nothing was signed"
+                    "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
                 )
 
 
@@ -187,21 +189,20 @@ def _enrol_one(
         case Path() as request, Path() as out, None:
             _enrol_by_file(name, granted, venue, request, out)
         case _:
-            raise BadEnrolmentOptions("pass either --request and --out, or --device; nothing was signed")
+            raise BadEnrolmentOptions("pass either --request and --out, or --device; no device was enrolled")
 
 
 def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file: Path, out: Path) -> None:
     request = read_request(request_file)
     if request.name != name:
-        raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; nothing was signed")
+        raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; no device was enrolled")
     require_absent(out)
     certificate, response = trio.run(enrol, venue, request, roles)
     write_new_file(out, response, private=True)
-    echo(f"Signed: {describe_device(certificate)}")
-    echo(
-        f"Compare that fingerprint with the device's screen, then run on the device: tapmesh device accept {out.name} "
-        "--dir ..."
-    )
+    echo(f"Certificate issued: {describe_device(certificate)}")
+    echo("Check that the device showed the same fingerprint.")
+    echo(f"Next, on the device: tapmesh device accept {out.name} --dir DIR")
+    echo(f"Then, to tell the other devices: {office_command(venue, 'venue', 'publish')}")
 
 
 def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
@@ -212,12 +213,12 @@ def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Pa
     request = read_request(request_file) if request_file.exists() else make_device(directory, name)
     if request.name != name:
         raise BadEnrolmentOptions(
-            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; nothing was signed"
+            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
         )
     certificate, response = trio.run(enrol, venue, request, roles)
     _accepted, entries = accept_response(directory, response)
     echo(f"Enrolled: {describe_device(certificate)}")
-    echo(f"In {directory}; imported {entries} entries.")
+    echo(f"Device directory: {directory} (imported {format_entries(entries)})")
 
 
 @venue.command()
@@ -231,14 +232,14 @@ def answer(name: str, venue: Path, out: Path) -> None:
         sync_registry(venue)
         certificate, data = trio.run(repeat_response, venue, plain_name(name))
         write_new_file(out, data, private=True)
-    echo(f"Written for {describe_device(certificate)}: only that device can use it.")
+    echo(f"Wrote the enrolment response to {out}. It works only for {describe_device(certificate)}.")
 
 
 @venue.command("starter")
 @venue_option
 @out_option
 def starter_command(venue: Path, out: Path) -> None:
-    """Export a bootstrap bundle, to update devices without a network.
+    """Export the configuration as a file (bootstrap bundle), to update offline devices.
 
     Import it on a device with 'tapmesh device load'.
     """
@@ -246,7 +247,7 @@ def starter_command(venue: Path, out: Path) -> None:
         require_absent(out)
         batches = trio.run(build_bootstrap, venue)
         write_new_file(out, encode_bootstrap_bundle(batches), private=True)
-    echo(f"Written to {out}. It is for devices of this venue only: it contains the key for hashing wristband ids.")
+    echo(f"Wrote the bootstrap bundle to {out}. It contains secret keys: give it only to this event's devices.")
 
 
 @venue.command()
@@ -259,15 +260,15 @@ def starter_command(venue: Path, out: Path) -> None:
     metavar="AMOUNT",
     help="Top-ups above this amount need a confirmation on the touch screen [default: twice the per-tap cap].",
 )
-@click.option("--add-zone", "added", multiple=True, help="Add a bar area; repeatable.")
-@click.option("--remove-zone", "removed", multiple=True, help="Remove a bar area; repeatable.")
+@click.option("--add-zone", "added", multiple=True, help="Add a zone; repeatable.")
+@click.option("--remove-zone", "removed", multiple=True, help="Remove a zone; repeatable.")
 @click.option(
     "--courier-zone",
     "courier_zones",
     type=(str, click.IntRange(0, COURIER_INTERVAL_MINUTES_MAX)),
     metavar="ZONE MINUTES",
     multiple=True,
-    help="Mark a zone as served by couriers: its bars count as silent only after this time; 0 to unmark. Repeatable.",
+    help="Couriers serve this zone: warn only after MINUTES without an update from its bars; 0 to undo. Repeatable.",
 )
 @click.option(
     "--allow-ntag", is_flag=True, help="Accept NTAG21x wristbands at an event that predates support for them."
@@ -281,7 +282,7 @@ def starter_command(venue: Path, out: Path) -> None:
 @click.option(
     "--fiscal",
     type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
-    help="Country whose fiscal API receives every sale. Registers warn, and then stop, if sales go unsent for a day.",
+    help="Report every sale to this country's fiscal API. Registers warn, then stop, if sales stay unsent for a day.",
 )
 @seller_options
 def edit(  # noqa: PLR0913  (one for each option)
@@ -334,7 +335,7 @@ def edit(  # noqa: PLR0913  (one for each option)
         config = trio.run(partial(edit_document, venue, change))
     _print_configuration(config)
     if allow_ntag or newest_rules or change != ConfigEdit():
-        echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
+        echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
 @venue.command()
@@ -352,10 +353,13 @@ def show(venue: Path) -> None:
     _print_configuration(config)
     revoked = {statement.serial: statement.number for statement in authority.revocations()}
     active = {certificate.serial for certificate in authority.active_devices()}
+    rows = [("Device", "Roles", "Fingerprint", "Status")]
     for certificate in sorted(authority.issued(), key=lambda issued: issued.name):
-        number = revoked.get(certificate.serial)
-        retired = "" if certificate.serial in active else ", retired"
-        echo(f"  {describe_device(certificate)}{retired if number is None else f', REVOKED by statement {number}'}")
+        status = "active" if certificate.serial in active else "retired"
+        if (number := revoked.get(certificate.serial)) is not None:
+            status = f"REVOKED (revocation {number})"
+        rows.append((certificate.name, format_roles(certificate), certificate.fingerprint, status))
+    echo_lines(["", *format_table(rows)])
 
 
 def _parse_cap(currency: Currency, text: str) -> int:
@@ -376,15 +380,16 @@ def _rounding_lines(config: VenueConfig) -> list[str]:
 
 
 def _print_configuration(config: VenueConfig) -> None:
-    echo(f"{config.name}: at most {config.currency.format(config.per_tap_cap_minor)} a tap")
+    echo(f"Event: {config.name}")
+    echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}")
     echo(f"Zones: {', '.join(config.zones)}")
     echo_lines(f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
     echo_lines(_rounding_lines(config))
     if config.confirm_top_up_minor is not None:
         echo(f"Top-ups above {config.currency.format(config.confirm_top_up_minor)} need a confirmation on the screen")
     if config.fiscal is not None:
-        echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
+        echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
     echo_lines(describe_seller(config))
     if config.rules < RULES_LATEST:
         echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")
-    echo_lines(limit_lines(config))
+    echo_lines(["", *limit_lines(config)])

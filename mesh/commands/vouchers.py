@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 import trio
 
+from mesh.commands.labels import format_count
 from mesh.commands.options import FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.csv_export import format_csv
@@ -40,7 +41,6 @@ def vouchers(count: int, worth: str, venue: Path, out: Path, decimal_comma: bool
         amount = format_plain_amount(issued.worth_minor, issued.currency)
         rows = [("number", "worth"), *((group_digits(number), amount) for number in issued.numbers)]
         write_new_file(out, format_csv(rows, decimal_comma=decimal_comma).encode(), private=True)
-    echo(
-        f"{count} vouchers of {face_value} are in {out}, {issued.currency.format(count * issued.worth_minor)} in total."
-    )
+    total = issued.currency.format(count * issued.worth_minor)
+    echo(f"Wrote {format_count(count, 'voucher')} of {face_value} to {out}. Total value: {total}.")
     echo("Treat that file like cash: anyone who knows a voucher number can spend it.")

@@ -29,6 +29,7 @@ from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF
+from mesh.entries.reasons import describe_reason
 from mesh.entries.receipt_print import PRINT
 from mesh.entries.reimbursement import BORNE
 from mesh.entries.rules import RULES
@@ -68,12 +69,12 @@ def lane_error(kind: int, lane: Lane) -> str | None:
 
 
 def validation_error(entry: Entry, genesis: Genesis, root: VenueRoot) -> str | None:
-    """Return an error message if the entry violates a rule of its kind. Its hash link and signature are not checked."""
+    """Return a message to display if the entry breaks a rule of its kind. Hash link and signature are not checked."""
     if (definition := DEFINITIONS.get(entry.kind)) is not None:
         try:
             definition.read_valid(entry.body, genesis, root)
         except InvalidEntry as error:
-            return str(error)
+            return describe_reason(str(error))
     return None
 
 
@@ -97,7 +98,7 @@ def body_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
         definition = DEFINITIONS.get(entry.kind)
         return {"bytes": entry.body.hex()} if definition is None else definition.show(definition.read(entry.body, root))
     except PeerError as error:
-        return {"malformed": str(error), "bytes": entry.body.hex()}
+        return {"malformed": describe_reason(str(error)), "bytes": entry.body.hex()}
 
 
 def _genesis_fields(genesis: Genesis) -> dict[str, DisplayValue]:

@@ -145,12 +145,12 @@ def changes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:
             variants.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
         if zone.outage is not None and plan.is_online(zone.name):
             shorter = replace(zone, outage=_halve(zone.outage))
-            variants.append(PlanVariant(f"outages of {zone.name} half as long", _with_zone(plan, shorter)))
+            variants.append(PlanVariant(f"halving the outages of {zone.name}", _with_zone(plan, shorter)))
         if zone.blackout is not None:
             shorter = replace(zone, blackout=_halve(zone.blackout))
-            variants.append(PlanVariant(f"blackouts of {zone.name} half as long", _with_zone(plan, shorter)))
+            variants.append(PlanVariant(f"halving the blackouts of {zone.name}", _with_zone(plan, shorter)))
         if not zone.gateway:
-            text = f"a gateway in {zone.name}, with a cellular uplink of its own"
+            text = f"a gateway in {zone.name}, with its own mobile connection"
             variants.append(PlanVariant(text, _with_zone(plan, replace(zone, gateway=True))))
     return variants
 

@@ -25,13 +25,13 @@ from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits, OfflineLi
 class ExposureFactor(Enum):
     """The inputs of the bound. Values are report labels, and lower-case member names appear in JSON."""
 
-    BALANCE = "what is on a wristband"
+    BALANCE = "the wristband balance"
     CEILING = "the offline ceiling"
     CAP = "the per-tap cap"
-    TAPS = "the taps since the allowance was renewed"
+    TAPS = "the offline tap limit"
     VELOCITY = "the velocity limit"
-    NOTICED = "the time until a copy is noticed"
-    WRISTBANDS = "the number of copied wristbands"
+    NOTICED = "the time until a clone is detected"
+    WRISTBANDS = "the number of cloned wristbands"
 
 
 @dataclass(frozen=True, slots=True)

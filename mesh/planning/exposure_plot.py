@@ -57,7 +57,7 @@ def save_plot(exposure: CloneExposure, currency: Currency, path: Path) -> None:
     import leather  # noqa: PLC0415 - only this plot needs it
 
     ceilings = _ceilings(exposure, currency)
-    chart = leather.Chart("The most that copied wristbands can cost")
+    chart = leather.Chart("Maximum loss from cloned wristbands")
     chart.add_x_axis(name=f"offline ceiling, {currency.code}")
     chart.add_y_axis(name=currency.code)
     for curve in _curves(exposure, currency):

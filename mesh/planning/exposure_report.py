@@ -18,8 +18,8 @@ from mesh.planning.stolen import CashSource, StolenDeviceExposure
 
 FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = (
-    "These are bounds, with a thief at every reader at once. They require up-to-date readers, tills and settlement "
-    "service, and count tills among the readers. 'tapmesh plan' says what is likely."
+    "These are upper bounds, with a thief at every reader at once. They assume that all readers, tills and the "
+    "settlement service run current software, and count tills as readers. For likely figures, run 'tapmesh plan'."
 )
 _NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
 """Factors that do not change the bound. Only the JSON report lists them."""
@@ -32,7 +32,7 @@ def show(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Curren
     console.print(_theft_table(stolen, currency))
     console.print(_cash_table(stolen, currency))
     if console.options.ascii_only:
-        console.print("This terminal shows no plot (its encoding has ASCII only): --plot FILE.svg writes one.")
+        console.print("This terminal cannot show the plot (ASCII only). Use --plot FILE.svg to save it.")
     else:
         drawn = terminal_plot(exposure, currency, console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
@@ -50,9 +50,9 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
         at_till = f", or {currency.format(threat.till_spent_minor)} at a till"
     paragraphs = [
         (
-            f"With every reader alone, {threat.wristbands} copied wristbands can cost up to {total}: all copies of one "
-            f"wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the genuine "
-            "balance covers one reader. Each replacement of a wristband counts as a further wristband."
+            f"If no reader can reach another, {threat.wristbands} cloned wristbands can cost up to {total}: all clones "
+            f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the "
+            "genuine balance covers one reader. Each replacement of a wristband counts as a further wristband."
         ),
         (
             f"Reimbursing their owners can add up to {currency.format(threat.reimbursements_minor)}: "
@@ -61,22 +61,22 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     ]
     if exposure.dominant is not None:
         paragraphs.append(
-            f"The limit that decides is {exposure.dominant.factor.value}: half of it leaves "
+            f"The most effective limit is {exposure.dominant.factor.value}: halving it reduces the loss to "
             f"{currency.format(exposure.dominant.exposure_minor)}."
         )
     elif worst.exposure_minor:
         lower = replace(threat, limits=replace(threat.limits, ceiling_minor=threat.spent_minor // 2))
         paragraphs.append(
-            "No configured limit bounds this, only the assumed balance, which nothing enforces. Set an offline "
-            f"ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} leaves "
-            f"{currency.format(lower.exposure_minor(worst.parts))}, whatever is on the wristbands."
+            "Only the assumed balance limits this loss, and nothing enforces that balance. Set an offline "
+            f"ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} limits the loss to "
+            f"{currency.format(lower.exposure_minor(worst.parts))}, whatever the balances."
         )
     best = exposure.halvings[0]
     if best.factor not in LIMITS and best.exposure_minor < worst.exposure_minor:
-        paragraphs.append(f"Half of {best.factor.value} leaves {currency.format(best.exposure_minor)}.")
+        paragraphs.append(f"Halving {best.factor.value} reduces the loss to {currency.format(best.exposure_minor)}.")
     if (paced_minor := threat.paced().exposure_minor(worst.parts)) < worst.exposure_minor:
         paragraphs.append(
-            f"If thieves tap only once per {format_length(threat.pace_s)} at each reader and are noticed within "
+            f"If thieves tap only once per {format_length(threat.pace_s)} at each reader and are detected within "
             f"{format_length(threat.noticed_s)}, they take at most {currency.format(paced_minor)}. No reader enforces "
             "that."
         )
@@ -87,29 +87,30 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
     """Return paragraphs that explain the exposure to a stolen device."""
     total, tap = currency.format(stolen.total_minor), currency.format(stolen.tap_minor)
     sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, CashSource)))
-    compared = "more than copies" if stolen.total_minor > exposure.worst.exposure_minor else "no more than copies"
+    compared = "more" if stolen.total_minor > exposure.worst.exposure_minor else "no more"
     thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
     half = stolen.dominant
     return [
         (
-            f"One stolen device can cost up to {total} until every reader has heard that it is revoked "
-            f"({format_length(stolen.revoked_s)}), {compared}: {sales} in sales and {cash} in cash."
+            f"One stolen device can cost up to {total} until its revocation reaches every reader "
+            f"({format_length(stolen.revoked_s)}): {sales} in sales and {cash} in cash. That is {compared} than clones "
+            "can cost."
         ),
         (
-            f"With the key of {thieves} any balance can be written, on one wristband after the other, so that only "
-            f"what bars can sell bounds the sales: {stolen.taps} taps of at most {tap}. The limit that decides there "
-            f"is {half.factor.value}: half of it leaves {currency.format(half.exposure_minor)}."
+            f"With the key of {thieves}, a thief can write any balance to any number of wristbands. Only the speed of "
+            f"the bars limits the lost sales: {stolen.taps} taps of at most {tap}. The most effective limit here is "
+            f"{half.factor.value}: halving it reduces them to {currency.format(half.exposure_minor)}."
         ),
         (
-            "Top-ups by a stolen till are paid out at any time, at most "
+            "Top-ups from a stolen till can be paid out at any time, at most "
             f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. A till pays out other forged "
-            f"balances only without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
-            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that puts "
-            f"more than {currency.format(stolen.caps.till_top_ups_minor)} on wristbands in a period is flagged."
+            f"balances only while it is offline, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
+            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that tops "
+            f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a period is flagged."
         ),
         (
-            "These caps do not cover deposits. A forged balance can pay for cups, which any register takes back for "
-            "cash, so part of the loss in sales can also leave a drawer as cash."
+            "These caps do not cover deposits. A forged balance can pay for cups, which can be returned for cash at "
+            "any register, so part of the loss in sales can also leave a drawer as cash."
         ),
     ]
 
@@ -171,7 +172,7 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
 
 
 def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
-    table = _table(f"The worst that copies can cost; amounts in {currency.code}", "parts", "a wristband", "in all")
+    table = _table(f"Maximum loss from clones, in {currency.code}", "Isolated groups", "Per wristband", "Total")
     for scenario in exposure.situations:
         each = scenario.exposure_minor // exposure.threat.wristbands
         table.add_row(
@@ -183,7 +184,7 @@ def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
 
 
 def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
-    table = _table("With every reader alone, and half of one thing", "now", "leaves")
+    table = _table("Effect of halving one factor, with every reader alone", "Current value", "Loss if halved")
     for halving in exposure.halvings:
         if halving.factor not in _NOT_TERMS:
             now = _current_value(halving, exposure, currency)
@@ -192,7 +193,7 @@ def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
 
 
 def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
-    table = _table("The most that one stolen device can buy", "taps", "a tap", "in all")
+    table = _table("Maximum purchases with one stolen device", "Taps", "Per tap", "Total")
     for chip in stolen.chips:
         amounts = _amount(currency, stolen.tap_minor), _amount(currency, stolen.exposure_minor)
         table.add_row(f"{chip.value} wristbands: {chip.written_by}", str(stolen.taps), *amounts)
@@ -200,7 +201,7 @@ def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
 
 
 def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
-    table = _table("The most that tills pay out in cash", "tills", "a payout", "in all")
+    table = _table("Maximum cash payouts of forged balances", "Tills", "Per payout", "Total")
     for source in CashSource:
         amounts = _amount(currency, stolen.payout_minor(source)), _amount(currency, stolen.cash_minor(source))
         table.add_row(source.value, str(stolen.tills), *amounts)

@@ -182,7 +182,7 @@ def format_length(seconds: float) -> str:
 
 def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
     if not 1 <= len(zones) <= limits.ZONES_MAX:
-        raise BadPlan(f"a plan must have 1 to {limits.ZONES_MAX} zones, not {len(zones)}: add one with --zone main:12")
+        raise BadPlan(f"a plan must have 1 to {limits.ZONES_MAX} zones, not {len(zones)}: add one with --zone main=12")
     for index, zone in enumerate(zones):
         _check_name(zone.name, index)
         if any(other.name == zone.name for other in zones[:index]):

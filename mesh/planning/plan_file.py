@@ -19,20 +19,20 @@ from mesh.planning.draft import SAMPLES, SEED, CloneAssumptions, PlanDraft, pars
 from mesh.planning.plan import ANYWHERE, BadPlan, CourierRoute, OutagePattern, PlannedZone, ThiefModel, parse_length
 
 EXAMPLE: Final = """\
-# A venue for `tapmesh plan`. Save it, change it to yours, and run: tapmesh plan venue-plan.toml
-# Lengths of time: 90s, 20m, 1h30m. Every key here has an option of the same name that overrides it.
+# A venue for `tapmesh plan`. Save it, adapt it to your site, and run: tapmesh plan venue-plan.toml
+# Durations: 90s, 20m, 1h30m. Every key here has an option of the same name that overrides it.
 
 currency = "EUR"
 
 [money]                            # all in the currency above
 balance = 60.00                    # balance of the cloned wristband
-per_tap_cap = 20.00                # the most that one tap may take
+per_tap_cap = 20.00                # maximum amount per tap
 sale = 8.50                        # an average sale
 sales_per_reader_minute = 1.5      # at the peak
 
 [thief]
 pace = "1m"                        # time between a clone's taps in one zone, including queueing
-travel = "5m"                      # to another zone; "0s" if an accomplice stands there already
+travel = "5m"                      # to another zone; "0s" if an accomplice is already there
 
 [[zone]]                           # readers that share an access point
 name = "main"
@@ -56,9 +56,9 @@ gateway = true                     # a gateway here forwards sales to the settle
 [[network]]                        # zones that a cable or a radio bridge joins to a gateway
 zones = ["main", "food", "gate"]
 
-[[courier]]                        # a member of staff with a phone in the pocket
+[[courier]]                        # a staff member who carries data on a phone
 round = ["main", "forest", "gate"]
-every = "20m"                      # walks it once in twenty minutes, again and again
+every = "20m"                      # time for one round, repeated all day
 stay = "1m"                        # at each stop
 
 [offline]                          # offline limits per wristband, for `tapmesh exposure`
@@ -124,7 +124,7 @@ class _Table:
         for key in self.values:
             if key not in self.keys:
                 close = difflib.get_close_matches(key, self.keys, n=1)
-                hint = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(self.keys)}"
+                hint = f"did you mean {close[0]!r}?" if close else f"valid keys: {', '.join(self.keys)}"
                 where = f" of a {self.name}" if self.name else ""
                 raise self.error(key, f"{key!r} is not a key{where} ({hint})")
 
@@ -186,7 +186,7 @@ class _Table:
     def _value(self, key: str, default: object) -> object:
         value = self.values.get(key, default)
         if value is None:
-            raise self.error("", f"this {self.name} has no {key}: add it ('tapmesh plan --example' shows one)")
+            raise self.error("", f"this {self.name} lacks the key {key!r}: add it ('tapmesh plan --example' shows one)")
         return value
 
 

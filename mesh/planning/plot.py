@@ -51,15 +51,15 @@ def curves(analysis: PlanAnalysis) -> tuple[Curve, ...]:
     """Return the three curves. A curve stays below 100 % if some delays are infinite."""
     samples = analysis.samples
     return (
-        Curve("clone refused at both bars", "b", "cyan", "#0277bd", sorted(sample.both_bars_s for sample in samples)),
+        Curve("clone declined at both bars", "b", "cyan", "#0277bd", sorted(sample.both_bars_s for sample in samples)),
         Curve(
-            "clone refused at every reader",
+            "clone declined at every reader",
             "e",
             "magenta",
             "#ad1457",
             sorted(sample.every_reader_s for sample in samples),
         ),
-        Curve("money at a gateway", "g", "yellow", "#ef6c00", sorted(sample.settled_s for sample in samples)),
+        Curve("sale synced to a gateway", "g", "yellow", "#ef6c00", sorted(sample.settled_s for sample in samples)),
     )
 
 
@@ -78,7 +78,7 @@ def terminal_plot(analysis: PlanAnalysis, columns: int, *, colours: bool) -> str
     figure.set_y_limits(0, 100)
     figure.x_ticks_fkt = lambda value, _next: _format_tick(10**value)
     figure.y_ticks_fkt = lambda value, _next: f"{value:.0f} %"
-    figure.x_label, figure.y_label = "time", "part"
+    figure.x_label, figure.y_label = "time", "share"
     for number, curve in enumerate(drawn):
         steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
         percents = [_clamp_to_canvas(curve.percent(10**step)) for step in steps]
@@ -119,13 +119,13 @@ def _chart(analysis: PlanAnalysis) -> Any:
     low, high = _range(drawn)
     # leather highlights the tick at zero, so shift the logarithms to put zero at the left edge.
     ticks = [log10(tick) - low for tick in _TICKS_S if log10(tick) <= high]
-    chart = leather.Chart("When a clone is refused, and when money has reached a gateway")
+    chart = leather.Chart("Time until a clone is declined, and until a sale reaches a gateway")
     chart.add_x_scale(0.0, high - low)
     chart.add_y_scale(0, 100)
     chart.add_x_axis(
-        ticks, lambda _value, at, _count: format_length(_TICKS_S[at]), "time from the first use, or the sale"
+        ticks, lambda _value, at, _count: format_length(_TICKS_S[at]), "time since the first use or the sale"
     )
-    chart.add_y_axis(list(range(0, 101, 10)), lambda value, _at, _count: f"{value} %", "part of them")
+    chart.add_y_axis(list(range(0, 101, 10)), lambda value, _at, _count: f"{value} %", "share of clones or sales")
     for curve in drawn:
         corners = [(max(0.0, min(at - low, high - low)), percent) for at, percent in _step_points(curve, low, high)]
         chart.add_line(corners, name=curve.name, stroke_color=curve.stroke, width=3)

@@ -46,8 +46,8 @@ class ChipKind(Enum):
 class CashSource(Enum):
     """The origin of a forged balance. Values are report labels, and lower-case member names are JSON keys."""
 
-    TILL = "topped up with a stolen till"
-    OTHER = "written with another stolen device"
+    TILL = "balances from a stolen till"
+    OTHER = "balances from another stolen device"
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ def _device_rows(sheet: Sheet, skipped: SkippedRows) -> list[tuple[int, list[str
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
         if line in headings or line in remarks:
-            skipped.add("for lack of a role, as a heading or remark", line, (headings.get(line) or remarks[line]))
+            skipped.add("as a heading or comment (no role)", line, (headings.get(line) or remarks[line]))
         elif total_subject(texts["name"]) is not None and not any(role in texts["roles"].lower() for role in _ROLES):
             skipped.add(AS_TOTAL, line, texts["name"])
         else:
@@ -97,4 +97,4 @@ def _parse_row(texts: Mapping[str, str], zones: Sequence[str], *, suggest: bool)
 
 
 def _list_error(problems: str) -> BadDeviceList:
-    return BadDeviceList(f"{problems}. No code was made: correct the list and try again")
+    return BadDeviceList(f"{problems}. No codes were created: correct the list and try again")

@@ -97,7 +97,7 @@ def _merge_variations(records: Sequence[Record], skipped: SkippedRows) -> list[R
         if variations and parent and texts["product"] in {"", parent["product"]}:
             texts.update({column: parent[column] for column in _INHERITED if column in parent and not texts[column]})
             if kept[-1].texts == parent and not parent["price"]:
-                skipped.add("in favour of its variations", kept.pop().line, parent["product"])
+                skipped.add("because its variations are listed", kept.pop().line, parent["product"])
         elif texts["product"]:
             parent = dict(texts)
         if texts["product"]:
@@ -116,9 +116,9 @@ def _apply_sections(sheet: Sheet, records: Sequence[Record], currency: Currency,
         if record.line in headings:
             category = undecorated(headings[record.line])
             totals.begin_section(category)
-            skipped.add("for lack of a price, and used as the category of the rows below", record.line, category)
+            skipped.add("as a heading (no price), and used as the category of the rows below", record.line, category)
         elif record.line in remarks:
-            skipped.add("as a remark", record.line, remarks[record.line])
+            skipped.add("as a comment", record.line, remarks[record.line])
         elif totals.is_total(record):
             skipped.add(AS_TOTAL, record.line, record.texts["product"])
         else:
@@ -182,9 +182,9 @@ def _on_sale(sheet: Sheet, records: Sequence[Record], skipped: SkippedRows) -> l
         if parse_flag(active) is False or active in _INACTIVE or parse_flag(archived):
             skipped.add(NOT_ON_SALE, record.line, name)
         elif price.lower() in _OPEN_PRICE or pricing in _OPEN_PRICE or parse_flag(pricing):
-            skipped.add("for lack of a fixed price", record.line, name)
+            skipped.add("because there is no fixed price", record.line, name)
         elif not price and (is_export or (not name and not any(sheet.texts(record.cells).values()))):
-            skipped.add("for lack of a price", record.line, name)
+            skipped.add("because there is no price", record.line, name)
         else:
             kept.append(record)
     return kept

@@ -97,7 +97,7 @@ class Sheet:
             if self.is_synonym(column)
         ]
         if renamed:
-            note(f"{'Columns are' if len(renamed) > 1 else 'One column is'} read by synonym: {', '.join(renamed)}.")
+            note(f"Using {'columns' if len(renamed) > 1 else 'column'} {', '.join(renamed)}.")
         unused = [
             quoted(heading) if heading else f"{index + 1} (no heading)"
             for index, heading in enumerate(self.headings)
@@ -140,7 +140,7 @@ def find_table(
     if position:
         note(f"Text above the header is not used: {sheet.places([line for line, _ in grid.rows[:position]])}.")
     if repeats := [line for line, other in below if other == cells]:
-        note(f"Repetitions of the header are skipped: {sheet.places(repeats)}.")
+        note(f"Repeated header rows are skipped: {sheet.places(repeats)}.")
     if hidden := [line for line, _ in sheet.rows if line in grid.hidden]:
         note(f"Hidden rows are read like the others; delete those that do not apply: {sheet.places(hidden)}.")
     return sheet

@@ -87,7 +87,7 @@ def read_staff(data: bytes, *, note: Note = ignore_note) -> list[StaffRow]:
                 problems.append(f"{place}: the {key.split()[0]} duplicates {sheet.place(first)}")
         rows.append(person)
     if padded:
-        note(f"A short PIN gets leading zeros, which spreadsheets drop: {sheet.places(padded)}.")
+        note(f"Short PINs are padded with leading zeros, because spreadsheets drop them: {sheet.places(padded)}.")
     if overlong:
         note(f"Cells beyond the last column are not used: {sheet.places(overlong)}.")
     if not people:
@@ -128,7 +128,7 @@ def _people(sheet: Sheet, skipped: SkippedRows, note: Note) -> list[tuple[int, l
         if line in headings:
             skipped.add("as a heading", line, name)
         elif name and lone_text(cells) == name and is_remark(name):
-            skipped.add("as a remark", line, name)
+            skipped.add("as a comment", line, name)
         elif subject is not None and (not subject or subject[0].isdigit() or _GROUP_WORDS.search(subject)):
             skipped.add(AS_TOTAL, line)
         else:

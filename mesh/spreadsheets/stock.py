@@ -94,7 +94,7 @@ def _delivery_rows(
                 repeated.append(line)
             bar_above = texts["bar"] = texts["bar"] or bar_above
             if is_blank(texts["number"]):
-                skipped.add("for lack of a number", line, label)
+                skipped.add("because there is no quantity", line, label)
             quantity_count += _parse_quantity(texts["number"]) != 0
             if quantity_count > STOCK_ROWS_MAX:
                 raise _list_error(f"the list has {len(sheet.rows)} lines; the limit is {STOCK_ROWS_MAX}, so split it")
@@ -120,7 +120,7 @@ def _parse_quantity(text: str) -> int | None:
 def _quantity_error(text: str) -> str:
     if is_ambiguous(text.lstrip(f"+{DASHES} ")):
         return f"{text!r} may be thousands or decimals: write a whole number without a separator, like 1000"
-    return f"{quoted(text)} is no whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
+    return f"{quoted(text)} is not a whole number up to {STOCK_NUMBER_MAX} (24 adds, -24 removes)"
 
 
 def _split_thousands(sheet: Sheet, note: Note) -> dict[int, str]:

@@ -81,7 +81,9 @@ def parse_amount(text: str, currency: Currency) -> int:
     number = parse_number(bare)
     if number is None:
         if re.match(rf"[{DASHES}]\D{{0,4}}[0-9]", bare):
-            raise BadAmount(f"{text!r} is negative: list a deposit once, at its price, and registers also refund it")
+            raise BadAmount(
+                f"{text!r} is negative: list a deposit once, with a positive price. Registers handle its return"
+            )
         return currency.parse(text)  # raises, except in a currency with three decimals
     if len(f"{number:f}".partition(".")[2].rstrip("0")) > currency.exponent:
         raise BadAmount(f"{text!r} is not an amount of {currency.code}: round it to {currency.exponent} decimals")

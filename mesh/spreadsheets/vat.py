@@ -108,7 +108,7 @@ def flag_columns(sheet: Sheet, note: Note) -> dict[int, str]:
         if match is None or not match[2] or _TAX_WORDS.isdisjoint(words_of(heading).split()):
             continue
         if all(parse_flag(text) is not None for text in _cells(sheet, index)):
-            note(f"Column {quoted(heading)} gives {match[2]} % VAT to the rows that say yes; it gives the others none.")
+            note(f"Column {quoted(heading)} sets {match[2]} % VAT for the rows marked yes, and no VAT for the others.")
             found[index] = f"{match[2]}%"
     return found
 

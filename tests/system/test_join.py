@@ -41,7 +41,7 @@ def event(tmp_path: Path) -> Path:
 def _codes(event: Path, *options: str | Path) -> dict[str, str]:
     """Issue join codes, and return them by device name."""
     text = run_ok(VENUE, "enrol", "--from", event.parent / "readers.csv", "--venue", event, *options)
-    return {name: code for code, name in re.findall(r"^((?:\w{5}-){4}\w{5})  (.+?) \(", text, re.MULTILINE)}
+    return {name: code for code, name in re.findall(r"^((?:\w{5}-){4}\w{5})  (.+?)  ", text, re.MULTILINE)}
 
 
 async def _stored_state(directory: Path) -> tuple[bool, set[str]]:
@@ -156,7 +156,7 @@ def test_list_with_a_mistake_makes_no_code_at_all(event: Path, tmp_path: Path, c
 @pytest.mark.full
 def test_withdrawn_code_is_listed_and_rejected(event: Path, tmp_path: Path) -> None:
     code = _codes(event)["Bar A"]
-    assert "withdrawn      Bar A" in run_ok(VENUE, "codes", "--venue", event, "--withdraw", "Bar A")
+    assert re.search("withdrawn +Bar A", run_ok(VENUE, "codes", "--venue", event, "--withdraw", "Bar A"))
     here = ("--listen", f"{LOOPBACK}:0", "--no-mdns", "--json")
     with Program(VENUE, "welcome", "--venue", event, *here) as office:
         ready = office.until("ready")

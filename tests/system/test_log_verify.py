@@ -259,11 +259,11 @@ def test_top_up_by_a_bar_that_may_only_sell_is_named(tmp_path: Path) -> None:
     [
         (Lane.CONTROL, Kind.VENUE_CHANGE, "only from a device enrolled as manager"),
         (Lane.CONTROL, Kind.DEVICE, "only from a device enrolled as manager"),
-        (Lane.CONTROL, Kind.FORK_PROOF, "is no FORK_PROOF"),
-        (Lane.CONTROL, Kind.RECEIPT, "is no RECEIPT"),
+        (Lane.CONTROL, Kind.FORK_PROOF, "malformed FORK_PROOF entry"),
+        (Lane.CONTROL, Kind.RECEIPT, "malformed RECEIPT entry"),
         (Lane.CONTROL, Kind.TAP, "in the control lane"),
-        (Lane.MONEY, Kind.ABORT, "is no ABORT"),
-        (Lane.MONEY, Kind.TAP, "its body is no TAP"),
+        (Lane.MONEY, Kind.ABORT, "malformed ABORT entry"),
+        (Lane.MONEY, Kind.TAP, "malformed TAP entry"),
     ],
 )
 @pytest.mark.full

@@ -125,4 +125,4 @@ def test_replicated_logs_are_recovered_and_lost_sales_are_reported(
     text = history()
     assert "2 x sale (1350 minor units)" in text
     assert "spent 800 minor units, read by 'bar A'" in text
-    assert "CANNOT BE KNOWN. Sales at most" in text
+    assert "Such sales total at most" in text

@@ -100,7 +100,7 @@ def test_bad_requests_name_their_cause(tmp_path):
         ((), "no device directory"),
         ((tmp_path,), "no enrolled device"),
         ((gate, "--night", "2"), "night 2 has not begun"),
-        (("write-off", "Gate", "--venue", office, *OFFLINE), "no reader or till"),
+        (("write-off", "Gate", "--venue", office, *OFFLINE), "not a reader or till"),
         (("write-off", "Bar Z", "--venue", office, *OFFLINE), "no device named"),
         (("write-off", "Gate", "--venue", office, "--reason", "a\nb", *OFFLINE), "one line"),
     ):

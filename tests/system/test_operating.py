@@ -50,8 +50,8 @@ def test_manual_runs_from_setup_to_closing(
     printed = "\n".join(machines.printed)
     assert printed.count("\nREADY\n") == 2
     assert "4 codes for 4 devices" in printed
-    assert "1 codes for 4 devices" in printed
-    assert "CANNOT BE KNOWN" in printed
+    assert "1 code for 4 devices" in printed
+    assert "CANNOT BE RECOVERED" in printed
     assert "Wristbands: 1. Taps: 2." in printed
     assert "COMPLETE: Night 1 is complete" in printed and "night-1.zip is valid" in printed
     assert "The ledger balances." in printed

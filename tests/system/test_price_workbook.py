@@ -52,7 +52,7 @@ def test_a_workbook_is_previewed_published_sold_and_settled(tmp_path, stack, req
     assert bar.request("cash", "paid")["amount_minor"] == 600
 
     published = run_ok(CATALOGUE, *publish)
-    assert published.startswith(preview.partition("Dry run")[0]) and "the changes reached Bar A" in published
+    assert published.startswith(preview.partition("Dry run")[0]) and "Published to Bar A" in published
     with urlopen(f"http://127.0.0.1:{bar.program.first('screen')['port']}/prices") as response:
         assert [product[1] for product in json.load(response)["products"]] == ["Crêpe", "Beer"]
     bar.request("order 2 crêpe, beer")

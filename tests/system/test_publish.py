@@ -44,7 +44,7 @@ def test_restored_office_recovers_its_registry_and_revokes_a_stolen_device(tmp_p
     with Program(TAPMESH, "node", "run", "--dir", tmp_path / "stolen", "--json", *alone) as bar:
         peer = ("--peer", f"{LOOPBACK}:{bar.until('ready')['port']}")
         output = _office("publish", "--venue", event, *alone, *peer)
-        assert "Learned from the mesh: 2 devices" in output
+        assert "Found 2 devices" in output
         assert "Revoked: 'stolen'" in _office("revoke", "stolen", "--venue", event)
     assert trio.run(_cap, tmp_path / "stolen") == 3000
 
@@ -81,7 +81,7 @@ def test_publish_reaches_unknown_zones_and_names_absent_devices_and_lost_edits(t
             bar.until("ready")
         printed = " ".join(_office("publish", "--venue", restored, "--interface", LOOPBACK).split())
         stop([a, b, c])
-    assert "the changes reached a, b, c, and" in printed
+    assert "Published to a, b, c. " in printed
     assert "NOT REACHED: 1 of 4 devices" in printed
     assert "Not found on this network: off They" in printed
     assert "Zone 'south' is not in the venue configuration" in printed

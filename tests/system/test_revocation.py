@@ -88,7 +88,7 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         until_linked(b, "bar A")
         stop([office])
         output = night.revoke("--cut", f"{night.log_of_a[:8]}:1")
-        assert "1 x sale (700 minor units) no longer count" in output
+        assert "1 x sale (700 minor units) will no longer count" in output
         office = stack.enter_context(night.office())
         heard = b.until("revoked")
         assert (heard["device"], heard["number"], heard["own"]) == ("bar A", 1, False)
@@ -107,7 +107,7 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         assert [(log["device"], log["counted_to"]) for log in report["revoked"]] == [("bar A", 1)]
 
         stop([office])
-        assert "1 x sale (700 minor units) count again" in night.revoke("--cut", "held")
+        assert "1 x sale (700 minor units) will count again" in night.revoke("--cut", "held")
         office = stack.enter_context(night.office())
         night.until_posted(service, venue_sales=-1350, suspense=0, card_liability=-3650)
         assert b.until("revoked")["number"] == 2
@@ -119,7 +119,7 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
 def test_revocation_loaded_from_a_file_survives_loss_of_the_replica(tmp_path: Path) -> None:
     night = Night(tmp_path)
     night.revoke("--out", tmp_path / "out.starter")
-    assert "new entries" in unwrap(run_ok(DEVICE, "load", tmp_path / "out.starter", "--dir", night.b.directory))
+    assert "Imported" in unwrap(run_ok(DEVICE, "load", tmp_path / "out.starter", "--dir", night.b.directory))
     with night.b.node("--no-mdns") as b:
         assert b.until("revoked")["device"].startswith("bar A")
         b.until("ready")

@@ -146,7 +146,7 @@ def test_a_stall_sells_as_the_page_says(machine: StallMachine) -> None:
     printed = "".join(machine.printed)
     assert "change EUR 9.00" in printed
     assert re.search(r"DIFFERENCE +0\.00", printed)
-    assert "Crêpe sugar: EUR 3.80, was EUR 3.50" in printed and "not sold any more: Cider 25 cl" in printed
+    assert "Crêpe sugar: EUR 3.80, was EUR 3.50" in printed and "removed: Cider 25 cl" in printed
     with (machine.directory / "here" / "takings.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = list(csv.DictReader(file))
     assert {(row["product"], row["number"], row["amount"], row["VAT"], row["paid by"]) for row in rows} == {

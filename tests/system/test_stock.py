@@ -16,12 +16,12 @@ from tests.support.settlement.online_shop import Event, Shop
 @pytest.mark.full
 def test_repeated_delivery_is_recorded_only_with_the_again_flag(tmp_path: Path) -> None:
     event = Event(tmp_path)
-    assert "Recorded 2 lines, for bar a." in event.deliver()
+    assert "Recorded 2 lines for bar a." in event.deliver()
     assert "each gets the deliveries when it joins" in event.deliver("--again")
     enrol(event.office, "Bar A", "reader")
-    assert "recorded before" in event.deliver()
+    assert "already recorded" in event.deliver()
     shown = run_ok(STOCK, "show", "--venue", event.office).split()
-    assert shown == ["Bar", "A", "Beer", "6", "Bar", "A", "Fries", "20"]
+    assert shown == ["Bar", "Product", "Delivered", "Bar", "A", "Beer", "6", "Bar", "A", "Fries", "20"]
 
 
 @pytest.mark.proves("S3.9", "S3.17")

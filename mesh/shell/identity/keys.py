@@ -185,7 +185,7 @@ def load_identity(directory: Path) -> Identity:
     if not (directory / CERTIFICATE_FILE).exists():
         raise NotEnrolled(
             f"there is no enrolled device in {directory}, so it cannot sign or join a venue. Run 'tapmesh device "
-            "request', have the venue's authority sign the request ('tapmesh venue enrol'), then run 'tapmesh device "
+            "request', have the office sign the request ('tapmesh venue enrol'), then run 'tapmesh device "
             "accept'."
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))

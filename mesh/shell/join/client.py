@@ -119,7 +119,7 @@ async def _try_endpoint(
     endpoint: Endpoint, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
 ) -> JoinResult | None:
     """Join through one address, or return None if it is unreachable."""
-    report(f"asking {endpoint}")
+    report(f"Contacting the office at {endpoint}")
     stream = await _connect(endpoint)
     if stream is None:
         return None
@@ -166,7 +166,10 @@ async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists() and keys.load_identity(directory).root.venue_id != venue_id:
-        raise VenueMismatch(f"the device in {directory} and this code belong to different venues; nothing was changed")
+        raise VenueMismatch(
+            f"the device in {directory} and this code belong to different venues; nothing was changed. To join a new "
+            "event, pass a new directory with --dir"
+        )
 
 
 def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: TokenUri | None) -> None:

@@ -133,8 +133,8 @@ class JoinServer:
         reason = join.request_refusal(assignment, request, holder)
         if reason is None and not self.guard.may_answer(request.log_key):
             reason = (
-                f"{assignment.name!r} requested its enrolment response too many times; restart the office to allow "
-                "another attempt"
+                f"{assignment.name!r} requested its enrolment response too many times; restart 'tapmesh venue welcome' "
+                "to allow another attempt"
             )
         if reason is not None:
             raise LocalError(reason)
@@ -182,7 +182,7 @@ async def run_join_server(venue: Path, options: JoinServerOptions, output: Outpu
         if options.mdns:
             nursery.start_soon(_announce, office.welcome, port, options.interface, output)
         waiting = server.waiting()
-        text = f"READY to enrol {len(waiting)} devices, port {port}: {', '.join(waiting) or 'no unused codes'}"
+        text = f"READY to enrol devices on port {port}. Waiting for: {', '.join(waiting) or 'none (no unused codes)'}"
         output.emit("ready", text, port=port, waiting=waiting)
         await _wait_until_done(server, all_joined=options.until_all_joined)
         nursery.cancel_scope.cancel()
@@ -203,7 +203,10 @@ async def _wait_until_done(server: JoinServer, *, all_joined: bool) -> None:
 async def _announce(welcome: bytes, port: int, interface: str | None, output: Output) -> None:
     async with announce_office(welcome, port, interface) as problem:
         if problem is not None:
-            text = f"this office cannot be discovered automatically ({problem}): devices join with --at ADDRESS:{port}"
+            text = (
+                f"this office cannot be discovered automatically ({problem}): devices must join with --at "
+                f"ADDRESS:{port}"
+            )
             output.emit("note", text, text=text)
         await trio.sleep_forever()
 

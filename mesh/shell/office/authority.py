@@ -137,8 +137,8 @@ class Authority:
             venue = self.directory.parent
             raise AuthorityRestored(
                 f"{venue} was restored from a backup or moved. Later enrolments and used join codes are unknown "
-                f"here, so a name could be issued twice or a used code accepted again. Nothing was done. Sync with a "
-                f"running device: 'tapmesh venue publish --venue {venue}'. If the original was not used after it was "
+                "here, so a name could be issued twice or a used code accepted again. Nothing was changed. Sync with "
+                f"a running device: 'tapmesh venue publish --venue {venue}'. If the original was not used after it was "
                 f"copied: 'tapmesh venue moved --venue {venue}'"
             )
 
@@ -174,7 +174,9 @@ class Authority:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError as error:
-            raise AuthorityBusy("another command is using this authority: try again when it has finished") from error
+            raise AuthorityBusy(
+                "another command is using this event directory: try again when it has finished"
+            ) from error
         finally:
             os.close(descriptor)
 
@@ -233,7 +235,7 @@ def open_authority(directory: Path) -> Authority:
     """Open `DIR/authority`, or raise :class:`NoAuthority`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
     if not (directory / ROOT_KEY_FILE).exists():
         raise NoAuthority(
-            f"there is no authority in {directory}; set --venue to the directory created by 'tapmesh venue init'"
+            f"no event found: {directory} has no root key. Set --venue to the directory created by 'tapmesh venue init'"
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     key = load_private_key(directory / ROOT_KEY_FILE)

@@ -84,7 +84,7 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
         certificate, amount_minor = _find_former_till(venue, device.views, till), config.currency.parse(amount)
         if not 0 < amount_minor * max(1, count) <= AMOUNT_MINOR_MAX or amount_minor > config.caps.top_up_minor:
             cap = config.currency.format(config.caps.top_up_minor)
-            raise CannotResolve(f"a top-up is more than 0 and at most {cap}. Use --count for several of one amount")
+            raise CannotResolve(f"a top-up must be above 0 and at most {cap}. For several equal top-ups, use --count")
         with open_cases(venue / MANAGER_DIRECTORY) as source:
             card = select_wristband(source, number)
             account = source.account(card)
@@ -93,7 +93,9 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
         if credit is not None:
             after = preview_decision(account, credit, config.rules)
             if after.balance_minor < min(0, account.balance_minor) and outgoing_reissues(account):
-                raise CannotResolve("the earlier credit was larger, and the guest has already moved it")
+                raise CannotResolve(
+                    "the earlier credit was larger, and the guest has already moved it to a new wristband"
+                )
             await device.append(Lane.CONTROL, Kind.TOP_UP_CREDIT, credit.encode())
             account = after
         outdated = _outdated_devices(device.views, RULES_ACCOUNTS)
@@ -124,7 +126,7 @@ def _find_former_till(venue: Path, views: DeviceViews, name: str) -> DeviceCerti
         raise CannotResolve(f"no till is named {name!r}. 'tapmesh venue show' lists the devices")
     if not former:
         raise CannotResolve(
-            f"{tills[0].name} is still in service, so its entries may yet arrive. If they are lost, first retire it "
+            f"{tills[0].name} is still in service, so the top-up may still sync. If its data is lost, first retire it "
             "with 'tapmesh venue retire', or revoke it if it was stolen"
         )
     if len(former) > 1:

@@ -97,7 +97,7 @@ def _describe_sizes(products: Sequence[Product]) -> str:
         ("bars", "Leave the column 'bars' empty for products that most bars sell"): [
             list(product.bars) for product in products if product.bars
         ],
-        ("prices by the hour", "Leave those cells empty where the regular price applies"): [
+        ("time-based prices", "Leave those cells empty where the regular price applies"): [
             list(map(list, product.hours)) for product in products if product.hours
         ],
     }
@@ -194,7 +194,7 @@ def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
     return [
         f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)}). "
         "Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed it, "
-        "publish the old name again, or record what is left under the new name with 'tapmesh stock deliver'."
+        "publish the old name again, or record the remaining stock under the new name with 'tapmesh stock deliver'."
         for product, places in deliveries.items()
     ]
 
@@ -216,7 +216,7 @@ def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int]
                 "recorded: correct the list and try again"
             )
     delivery = Delivery(quantities, max(repeats, default=-1) + 1)
-    _require_fit(delivery.encode(), lambda: "Each line holds its bar's name. Split the list in two")
+    _require_fit(delivery.encode(), lambda: "Split the list into smaller files")
     require_edit_quota(office.usage)
     return delivery
 

@@ -199,7 +199,7 @@ async def _preview(
 def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertificate) -> None:
     if target.serial == manager.serial:
         raise CannotRemoveOwnManager(
-            f"{target.name!r} is the manager that publishes this authority's decisions, so it cannot revoke itself; "
+            f"{target.name!r} is this office's own manager device, so it cannot revoke itself; "
             "nothing was signed. If its keys are lost, keep the authority's directory and enrol another manager first"
         )
 
@@ -321,7 +321,7 @@ def _sign(authority: Authority, serial: int, last: int, cutoff: Cutoff) -> Revoc
         number += 1 + secrets.randbelow(_GAP_MAX)
     if number > REVOCATION_NUMBER_MAX:
         raise RevocationNumbersExhausted(
-            "this device has reached the limit of revocation statements; its current revocation stays in effect"
+            "this device's revocation has been changed too many times; its current revocation stays in effect"
         )
     body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)
     statement = parse_revocation(body, authority.root)

@@ -82,7 +82,9 @@ async def sign_off(
     check_reason(reason)
     _require_trusted(manager)
     if other := next((device for device in devices if not device.roles & SELLING), None):
-        raise BadSignOff(f"{other.name} is no reader or till, so no night waits for it; nothing was changed")
+        raise BadSignOff(
+            f"{other.name} is not a reader or till, so it is not needed to complete a night; nothing was changed"
+        )
     nights = find_nights(views)
     if night is not None:
         _require_begun(night, len(nights))
@@ -170,7 +172,7 @@ def _corrections(nights: Sequence[Night]) -> tuple[DeviceCertificate, ...]:
 def _require_begun(night: int, newest: int) -> None:
     if night > newest:
         raise BadSignOff(
-            f"night {night} has not begun: the newest that this office knows of is night {newest}. Nothing was changed"
+            f"night {night} has not begun: the latest night known to this office is night {newest}. Nothing was changed"
         )
 
 

@@ -189,7 +189,7 @@ def read_fields(document: Document) -> ConfigFields:
         values[key] = value
     zones = _guarded(lambda: _read_zones(document))
     if not 1 <= len(zones) <= ZONES_MAX:
-        raise BadConfig("the venue configuration's zones are missing or invalid: a manager must correct them")
+        raise BadConfig("the venue configuration's zones are missing or invalid: a manager must set at least one")
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
     return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
@@ -223,7 +223,7 @@ def make_change(changes: Sequence[bytes], actor: bytes, edit: ConfigEdit) -> byt
         raise BadEdit("the edit changes nothing; no change was made")
     raw = new_changes[0].raw_bytes
     if len(raw) > ENTRY_BODY_BYTES_MAX or parse_change(raw).operations > DOCUMENT_CHANGE_OPERATIONS_MAX:
-        raise BadEdit("the edit does not fit into one entry: make several smaller ones")
+        raise BadEdit("the edit is too large: split it into several smaller ones")
     try:
         fields = read_fields(load([*changes, raw]))
     except BadConfig as error:

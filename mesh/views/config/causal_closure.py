@@ -26,13 +26,13 @@ from mesh.limits import DOCUMENT_CHANGES_MAX, DOCUMENT_OPERATIONS_MAX
 class ExclusionReason(Enum):
     """The reason why a change is not applied."""
 
-    MISSING = "it builds on a change that has not arrived here"
-    FOLLOWS = "it builds on a change that does not count"
-    CONTESTED = "its author signed another change for the same place"
-    OUT_OF_ORDER = "its author left out a change or a number"
-    FULL = "the venue document has reached its size limit"
+    MISSING = "it depends on a change that has not been received"
+    FOLLOWS = "it depends on an excluded change"
+    CONTESTED = "its author signed another change with the same sequence number"
+    OUT_OF_ORDER = "its author skipped a change or a sequence number"
+    FULL = "the venue configuration has reached its size limit"
     UNREADABLE = "its operations cannot be applied"
-    REVOKED = "its author was revoked, and it is outside the cut"
+    REVOKED = "its author was revoked, and it is after the cutoff"
 
 
 @dataclass(frozen=True, slots=True)

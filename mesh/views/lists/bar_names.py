@@ -69,11 +69,11 @@ class BarNames:
         """Report that no register has this name, with the closest match.
 
         >>> BarNames(["Beach"]).describe_unknown("baech")
-        "no enrolled or invited register is called 'baech' (did you mean 'Beach'?)"
+        "no register is called 'baech' (did you mean 'Beach'?)"
         """
         closest = difflib.get_close_matches(_key(name), self._names, n=1)
         hint = f" (did you mean {self._names[closest[0]]!r}?)" if closest else ""
-        return f"no enrolled or invited register is called {name!r}{hint}"
+        return f"no register is called {name!r}{hint}"
 
 
 @lru_cache(maxsize=4096)

@@ -57,13 +57,14 @@ def review_prices(before: Catalogue | None, after: Catalogue, currency: Currency
             details = _changed_details(
                 product_details(old, before, currency), product_details(product, after, currency)
             )
-            details += [f"was written {old.name!r}"] if old.name != product.name else []
+            details += [f"renamed from {old.name!r}"] if old.name != product.name else []
         changes.append("; ".join([heading, *details]))
         warnings += _price_warnings(old, product, after, currency)
-    changes += (f"not sold any more: {old.name}, was {currency.format(old.price_minor)}" for old in previous.values())
+    changes += (f"removed: {old.name}, was {currency.format(old.price_minor)}" for old in previous.values())
     if not changes and before.products != after.products:
         changes.append("The order of the products changed.")
-    summary = f"{len(after.products)} products: {new} new, {changed} changed, {len(previous)} no longer sold."
+    total = "1 product" if len(after.products) == 1 else f"{len(after.products)} products"
+    summary = f"{total}: {new} new, {changed} changed, {len(previous)} removed."
     return PriceReview(tuple(changes), summary, (*warnings, *_bar_warnings(after, bars)))
 
 

@@ -113,10 +113,7 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
     name = beyond.device.name
     violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
-    return (
-        f"look at {name}: it {violation}. Count its cash box. "
-        f"If the till is missing or stolen: tapmesh venue revoke '{name}'"
-    )
+    return f"{name} {violation}. Count its cash drawer. If the till is missing or stolen: tapmesh venue revoke '{name}'"
 
 
 class TillTotalsView:

@@ -254,7 +254,7 @@ def select_wristband(source: CaseSource, name: str) -> bytes:
         return match_cases(name, cases)[0].card
     matches = sorted(card for card in source.wristbands() if card.hex().startswith(digits))
     if not matches:
-        raise NoSuchCase(f"no case or wristband {name!r} is known here. Check the number, or let its taps arrive")
+        raise NoSuchCase(f"no case or wristband matches {name!r}. Check the number, or wait until its taps have synced")
     if len(matches) > 1:
         ids = ", ".join(card.hex() for card in matches)
         raise NoSuchCase(f"{name!r} matches {len(matches)} wristbands. Give one of their ids: {ids}")
@@ -273,7 +273,7 @@ def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpend
     matches = [case for case in cases if _is_named(case, _digits(name))]
     if not matches:
         raise NoSuchCase(
-            f"no case or double-spent wristband {name!r} is known here. Its taps may not have arrived, or one of them "
+            f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
             "was aborted or revoked. 'tapmesh cases list' shows the known cases, and 'tapmesh cases history' the taps "
             "of any wristband"
         )
@@ -302,8 +302,8 @@ def select_branch(name: str, case: DoubleSpendCase) -> Branch:
         branch for branch in case.branches if folded_name(branch.taps[0].device) == folded_name(name)
     ]
     if len(matches) != 1:
-        problem = "names several branches" if matches else "is not a branch"
-        raise NoSuchCase(f"{name!r} {problem} of case {case.id}. Give one of these names: {branch_choices(case)}")
+        problem = "matches several branches" if matches else "is not a branch"
+        raise NoSuchCase(f"{name!r} {problem} of case {case.id}. Give one of these ids: {branch_choices(case)}")
     return matches[0]
 
 
@@ -329,7 +329,7 @@ def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
     proof = prove_double_spend(root, signed)[0] if len(signed) > 1 else None
     if proof is None:
         raise NoProof(
-            f"fewer than two correctly signed taps of case {case.id} are stored here. Let this device catch up, or "
-            "export the case from a gateway or from the ledger"
+            f"fewer than two correctly signed taps of case {case.id} are stored here. Wait until this device has "
+            "synced, or export the case from a gateway or from the ledger"
         )
     return proof

@@ -23,6 +23,7 @@ from mesh.core.chain import parse_genesis
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, Entry, decode_entry, entry_id, verify_signature
 from mesh.core.kinds import Kind
+from mesh.entries.reasons import describe_reason
 from mesh.entries.table import lane_error
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.tap_validation import ValidTap, author_of, read_tap
@@ -151,12 +152,12 @@ def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
     if entry.kind != Kind.TAP or entry.log_id != entry_id(genesis)[:LOG_ID_BYTES]:
         raise InvalidProof("an entry of the proof is not a tap of the log whose genesis is given")
     if (misplaced := lane_error(entry.kind, log.lane)) is not None:
-        raise InvalidProof(misplaced)
+        raise InvalidProof(describe_reason(misplaced))
     verify_signature(genesis, author.log_key)
     verify_signature(data, author.log_key)
     tap = read_tap(entry.body, author_of(author), entry_id=entry.id, log=0, seq=entry.seq)
     if not isinstance(tap, ValidTap):
-        raise InvalidProof(f"a tap of the proof is invalid: {tap.value}")
+        raise InvalidProof(f"a tap of the proof is invalid: {describe_reason(tap.value)}")
     return SignedTap(genesis, entry, author, tap)
 
 

@@ -114,7 +114,9 @@ def _refuse_reissue(name: str | None, taps: Iterable[BranchTap]) -> None:
 def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
     matches = [tap.transaction for tap in taps if branch_name(tap.transaction.written) == name.strip().lower()]
     if len(matches) != 1:
-        raise NoSuchCase(f"{name!r} does not name one tap of this wristband. 'tapmesh cases history' lists its taps")
+        raise NoSuchCase(
+            f"{name!r} does not match exactly one tap of this wristband. 'tapmesh cases history' lists its taps"
+        )
     return matches[0]
 
 
@@ -136,8 +138,8 @@ def _write_after(name: str, taps: Sequence[BranchTap]) -> Transaction:
         return max(later, key=lambda tap: tap.is_posted)
     if at_bar:
         raise NoSuchCase(
-            f"no tap after {branch_name(own.written)} is known here. Let the entries arrive. If they are lost, use "
-            f"--keep {branch_name(own.written)} to dispute whatever the wristband shows after that tap"
+            f"no tap after {branch_name(own.written)} was found. Wait until the devices have synced. If their data is "
+            f"lost, use --keep {branch_name(own.written)} to dispute whatever the wristband shows after that tap"
         )
     return own.as_stand_in(own.written, unknown_successor(own.written))
 
@@ -166,7 +168,7 @@ def _find_case(cases: Iterable[DoubleSpendCase], start: Transaction, keep: str |
         and (keep is not None or start.consumed == case.conflict.consumed or _is_of_lost_wristband(case))
     ]
     if keep is not None and not candidates:
-        raise NoSuchCase(f"tap {branch_name(start.written)} is on no branch of that case. Leave out --keep")
+        raise NoSuchCase(f"tap {branch_name(start.written)} is not on any branch of that case. Leave out --keep")
     return min(candidates, key=lambda case: sum(len(branch.records) for branch in case.branches), default=None)
 
 

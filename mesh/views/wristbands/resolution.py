@@ -67,7 +67,7 @@ def draft_decision(
     if action is CaseAction.WRITE_OFF:
         decision = _write_off(case, previous, config, has_paid=has_paid)
     elif kept is None:
-        raise CannotResolve(f"name the guest's own branch with --keep: {branch_choices(case)}")
+        raise CannotResolve(f"choose the guest's own branch with --keep: {branch_choices(case)}")
     elif action is CaseAction.CREDIT and kept.is_reissue and _is_double_reissue(case):
         raise CannotResolve(
             "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
@@ -172,12 +172,12 @@ def _check_unblock(
         return  # This unblocks the new wristband that the kept reissue wrote.
     if case.is_replaced:
         raise CannotResolve(
-            "this wristband was replaced by a new one, so it cannot pay again. Credit it or write it off"
+            "this wristband was replaced by a new one, so it cannot be unblocked. Credit it or write it off"
         )
     if kept.first_record == case.conflict.consumed or decision.own:
         raise CannotResolve(
-            "the guest's wristband shows a state that was spent since, so it cannot pay again. Credit it, and reissue "
-            "it at a till"
+            "the balance on the guest's wristband has since been spent elsewhere, so it cannot be unblocked. Credit "
+            "it, and reissue it at a till"
         )
     others = [signed for signed in case.account.decisions if signed.body.consumed != case.conflict.consumed]
     if kept.first_record in rejected_records(replace(case.account, decisions=tuple(others))):
@@ -185,14 +185,14 @@ def _check_unblock(
     if above_cap_minor:
         money = config.currency.format
         raise CannotResolve(
-            f"the other branches spent {money(above_cap_minor)} more than the venue's cap of "
-            f"{money(config.caps.copy_minor)} allows, so the wristband would show money that its account lacks. Raise "
-            "the cap with 'tapmesh venue limits --copy-cap', or credit the case and reissue the wristband at a till"
+            f"the other branches spent {money(above_cap_minor)} more than the reimbursement cap of "
+            f"{money(config.caps.copy_minor)}, so the wristband would show more than its real balance. Raise the cap "
+            "with 'tapmesh venue limits --copy-cap', or credit the case and reissue the wristband at a till"
         )
     if (stray := _find_unattributed_tap(source, case)) is not None:
         raise CannotResolve(
-            f"entries of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
-            "could belong to any copy. Wait for the missing entries, or credit the case and reissue the wristband at "
+            f"some taps of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
+            "could belong to any copy. Wait until they have synced, or credit the case and reissue the wristband at "
             "a till"
         )
 

@@ -212,7 +212,7 @@ class Machines:
         )
         assert done.returncode == 0, f"on {machine}: {script}\n{done.stdout}{done.stderr}"
         self.printed.append(done.stdout)
-        found = re.findall(r"^((?:\w{5}-){4}\w{5})  (.+?) \(", done.stdout, re.MULTILINE)
+        found = re.findall(r"^((?:\w{5}-){4}\w{5})  (.+?)  ", done.stdout, re.MULTILINE)
         self.codes.update({name: code for code, name in found})
 
     def start(self, machine: str, text: str) -> None:

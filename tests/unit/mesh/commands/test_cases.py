@@ -143,12 +143,15 @@ def test_history_names_the_taps_that_resolve_disputes(scene, tmp_path, monkeypat
     def resolve(*arguments, **options):
         return run("resolve", number, "credit", *arguments, "--venue", office, *OFFLINE, **options)
 
-    assert "cases history" in resolve(exit_code=2) and "does not name one tap" in resolve("--from", "f", exit_code=2)
+    assert "cases history" in resolve(exit_code=2) and "exactly one tap" in resolve("--from", "f", exit_code=2)
     assert "--to needs --from" in resolve("--to", found, exit_code=2)
     assert "no tap after" in resolve("--keep", "Bar B", exit_code=2)
     text = resolve("--from", found)
     assert "Bar B, sale EUR 45.00" in text and f"'reissue {number}' moves its EUR 95.00" in text
-    assert "EUR 45.00 credited for reimbursements" in (text := run("history", number, office)) and "disputed" in text
+    assert (
+        "EUR 45.00 credited for purchases by someone else" in (text := run("history", number, office))
+        and "disputed" in text
+    )
     assert "has no proof" in run("export", number, office, "--out", tmp_path / "proof", exit_code=2)
     assert "no case or wristband" in run("history", "0000-0000", office, exit_code=2)
 
@@ -167,11 +170,9 @@ def test_wristband_is_found_by_number_or_top_up_on_a_device_a_ledger_and_at_the_
         assert [(row["wristband"], row["balance_minor"]) for row in found["top_ups"]] == [(number, 1350)]
         assert found["history"] == history == json.loads(run("find", number, *place, "--json"))["history"]
 
-    assert "sale EUR 6.50" in run("find", "--amount", "20", *device)
+    assert "Bar A sale EUR 6.50 EUR 13.50" in " ".join(run("find", "--amount", "20", *device).split())
     text = run("find", "--at", "2031-07-04 09:14", "--limit", "1", *device)
-    assert (
-        f"{number}   2031-07-04 09:14:00   Till   EUR 20.00" in text and "More top-ups" in text and "sale" not in text
-    )
+    assert f"{number}  2031-07-04 09:14:00  Till  EUR 20.00" in text and "More top-ups" in text and "sale" not in text
     assert "No matching top-up" in run("find", "--at", "2031-07-05 09:14", *device)
     for arguments, problem in (
         ((), "give either"),
@@ -194,11 +195,11 @@ def test_missing_top_up_is_credited_once_and_only_for_a_former_till(scene, tmp_p
     assert "still in service" in credit("20", exit_code=2) and "no till" in credit("20", till="Bar A", exit_code=2)
     assert CliRunner().invoke(venue_command, ["retire", "Till", "--venue", str(office)]).exit_code == 0
     assert "at most EUR 500.00" in credit("500.01", exit_code=2)
-    assert "Its account has EUR 30.00" in credit("20,00")
+    assert "Balance: EUR 30.00" in credit("20,00")
     again = json.loads(credit("20", "--json"))
     assert (again["is_new"], again["balance_minor"], again["credited_top_ups_minor"]) == (False, 3000, 2000)
-    assert "already has 1 of these" in credit("50")
-    assert "Its account has EUR 30.00" in credit("50", "--count", "0")
+    assert "already includes 1 of these" in credit("50")
+    assert "Balance: EUR 30.00" in credit("50", "--count", "0")
 
 
 def test_decision_that_an_older_service_stored_is_posted_without_a_rebuild(scene, tmp_path, monkeypatch):

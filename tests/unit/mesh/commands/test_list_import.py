@@ -72,7 +72,7 @@ DRY_RUNS = {
     "stall open stall --prices tenfold.csv --cash-rounding 0.05 --printer lp0": "Cash would be rounded to EUR 0.05",
     "stall open other --name Marie --prices prices.csv": "new: Wine, EUR 5.50",
     "staff publish staff.csv --venue event": "new: Ben, with a generated PIN",
-    DELIVER: "Bar A: +24 Beer; delivered in total 24, was 0",
+    DELIVER: "Bar A  Beer          0     +24               24",
     "venue enrol --from devices.csv --venue event --page codes.html --new-codes": "2 of 2 devices would get a code",
 }
 
@@ -150,7 +150,7 @@ def test_a_script_is_warned_but_not_asked():
     assert "WARNING: the price of Beer, EUR 65.00, is 10 times" in tapmesh(PUBLISH)
     assert beer_price("event") == 6500
     printed = tapmesh(DELIVER)
-    assert "'Bra A' (did you mean 'Bar A'?)" in printed and "Recorded 2 lines, for Bar A, Bra A." in printed
+    assert "'Bra A' (did you mean 'Bar A'?)" in printed and "Recorded 2 lines for Bar A, Bra A." in printed
 
 
 def test_notes_are_repeated_for_an_unchanged_list_and_show_has_every_field():
@@ -172,10 +172,10 @@ def test_staff_changes_are_listed():
     tapmesh("staff publish staff.csv --venue event")
     Path("staff.csv").write_text("name;pin\nANNA;4712\nCarl;4713\n")
     assert tapmesh("staff publish staff.csv --venue event").splitlines()[:4] == [
-        "ANNA: was written 'Anna'",
+        "ANNA: renamed from 'Anna'",
         "ANNA: new PIN from the list",
         "new: Carl, with the PIN from the list",
-        "cannot sign in any more: Ben",
+        "removed: Ben",
     ]
 
 

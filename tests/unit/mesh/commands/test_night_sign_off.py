@@ -169,7 +169,7 @@ def test_refusals_sign_nothing(office):
         (("close-for", "Bar A"), "--night"),
         (("write-off", "Bar A", "--night", "1", "--tonight"), "either"),
         (("write-off", "Bar A", "Bar Z"), "no device named 'Bar Z'"),
-        (("write-off", "Bar A", "office"), "no reader or till"),
+        (("write-off", "Bar A", "office"), "not a reader or till"),
     ):
         assert cause in office.run(*words, code=2)
     assert office.signed() == []
@@ -231,7 +231,7 @@ def test_retirement_of_any_role_is_signed_once_and_survives_a_restore(office, tm
         trio.run(build_bootstrap, office.directory)
     assert office.signed() == [(SignOffType.RETIRED, 1)]
     shutil.rmtree(office.directory / "authority/released")
-    assert ", retired" in tapmesh("venue", "show", "--venue", office.directory)
+    assert "  retired\n" in tapmesh("venue", "show", "--venue", office.directory)
 
 
 def test_default_event_is_the_one_here_or_else_the_last_used(tmp_path, monkeypatch):
@@ -241,9 +241,9 @@ def test_default_event_is_the_one_here_or_else_the_last_used(tmp_path, monkeypat
     (tmp_path / "events").mkdir()
     assert "no event here" in tapmesh("venue", "show", code=2)
     init("spring"), init("summer")
-    assert "summer: at most" in tapmesh("venue", "show")
+    assert "Event: summer" in tapmesh("venue", "show")
     monkeypatch.chdir(tmp_path / "events/spring")
-    assert "spring: at most" in tapmesh("venue", "show")
+    assert "Event: spring" in tapmesh("venue", "show")
     monkeypatch.chdir(tmp_path / "events")
     assert f"Using the event in {tmp_path}/events/spring" in tapmesh("venue", "show")
     shutil.rmtree(tmp_path / "state")
@@ -251,4 +251,4 @@ def test_default_event_is_the_one_here_or_else_the_last_used(tmp_path, monkeypat
     tapmesh("venue", "show", "--venue", "summer")
     shutil.rmtree("summer")
     monkeypatch.chdir(tmp_path / "elsewhere")
-    assert "summer any more" in " ".join(tapmesh("venue", "show", code=2).split())
+    assert "summer no longer contains one" in " ".join(tapmesh("venue", "show", code=2).split())

@@ -34,6 +34,15 @@ def test_every_command_that_raises_an_amount_warns(tmp_path):
     assert "the highest price" in tapmesh("catalogue", "publish", tmp_path / "prices.csv", *venue, "--no-mdns")
 
 
+def test_limits_mark_defaults_and_say_that_a_change_is_not_published(tmp_path):
+    init(tmp_path / "event", "EUR", 50)
+    venue = ("--venue", tmp_path / "event")
+    assert "Not published" not in tapmesh("venue", "limits", *venue)
+    words = " ".join(tapmesh("venue", "limits", *venue, "--ceiling", "120").split())
+    assert "EUR 120.00 --ceiling" in words and "EUR 500.00 (default) --top-up-cap" in words
+    assert "Not published yet. Run: tapmesh venue publish" in words
+
+
 def test_two_hundred_devices_are_all_named_on_one_screen():
     names = [f"Bar {number}" for number in range(200)]
     lines = list(name_lines(reversed(names)))

@@ -55,12 +55,12 @@ def test_example_prints_table_plot_and_explanation(example):
     assert (result.exit_code, result.stderr) == (0, "")
     for phrase in (
         "by every reader",
-        "on a second device",
-        "clone refused at both bars",
-        "What dominates is",
-        "now p50",
+        "to a second device",
+        "clone declined at both bars",
+        "The main cause of delay is",
+        "currently",
     ):
-        assert phrase in result.stdout
+        assert phrase in " ".join(result.stdout.split())
     assert re.search("[⠁-⣿]{3}", result.stdout), "a line of the plot"
     assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
@@ -101,8 +101,8 @@ def test_infinite_delay_is_null_in_json_and_explained_in_text():
     assert found["clones"]["same_zone"] is None
     assert found["money"]["to_gateway"]["p50"] == {"seconds": None, "never": True}
     shown = " ".join(run(*apart, *FEW).stdout.split())
-    assert "100 % of the clones are never refused by every reader, unless a courier is added." in shown
-    assert "100 % of the taps are never at a gateway, unless a courier is added." in shown
+    assert "100 % of the clones are never declined by every reader, unless a courier is added." in shown
+    assert "100 % of the sales are never synced to a gateway, unless a courier is added." in shown
 
 
 def test_json_is_the_only_output(example):
@@ -119,7 +119,7 @@ def test_plot_file_is_reproducible_and_self_contained(example, tmp_path):
     svg = plot.read_text(encoding="utf-8")
     assert run(str(example), *FEW, "--plot", str(plot)).exit_code == 0
     assert plot.read_text(encoding="utf-8") == svg
-    for name in ("clone refused at both bars", "clone refused at every reader", "money at a gateway"):
+    for name in ("clone declined at both bars", "clone declined at every reader", "sale synced to a gateway"):
         assert name in svg
     assert not re.search(r"<script|<!--|href|@import|url\(|20\d\d-", svg)
 
@@ -137,7 +137,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille():
     written = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
     show(analyse_plan(example_plan(), 1, 20), Console(file=written, width=80))
     written.seek(0)
-    assert "--plot FILE.svg writes one" in " ".join(written.read().split())
+    assert "--plot FILE.svg to save it" in " ".join(written.read().split())
 
 
 # -- Mistakes ----------------------------------------------------------------------------------------------------------
@@ -152,7 +152,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille():
         ('"6m/40m"', '"40m/6m"', "line 19: zone 'main' cannot be down 40m/6m"),
         ('"6m/40m"', '"6 mi/40m"', "line 19: outage"),
         ('every = "20m"', 'evry = "20m"', "line 40: 'evry' is not a key of a courier (did you mean 'every'?)"),
-        ('every = "20m"', "", "line 38: this courier has no every: add it"),
+        ('every = "20m"', "", "line 38: this courier lacks the key 'every': add it"),
         ('every = "20m"', 'every = "2m"', "line 40: 3 stops of 1m each take longer"),
         (
             '"forest", "gate"]',
@@ -185,7 +185,7 @@ def test_file_error_has_line_number_and_advice(tmp_path, written, replacement, m
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ((), "There is no venue to plan yet"),
+        ((), "No zones were given"),
         (("--zone", "main"), "--zone: 'main' is incomplete: write --zone main=12"),
         (("--zone", "main=many"), "--zone: 'many' is not a number of readers: write --zone main=12"),
         (("--zone", "main=1"), "needs at least two readers"),

@@ -82,9 +82,9 @@ def test_cutoff_found_by_time_keeps_the_earlier_night_and_drops_the_thief(theft)
     first_night = theft.query(lambda device: find_nights(device.views)[0].part_of(theft.till.certificate.serial))
     listing = theft.run("--around", THEFT_TIME)
     assert f"before that time: --cut {theft.before_theft} " in listing
-    assert f"issue 2000 minor units, wristband {wristband_number(theft.other.card)} ----" in listing
+    assert f"first top-up 2000 minor units, wristband {wristband_number(theft.other.card)} ----" in listing
     output = theft.run("--cut", theft.before_theft)
-    assert output.index("1 x issue (50000 minor units) no longer count") < output.index("Revoked:")
+    assert output.index("1 x first top-up (50000 minor units) will no longer count") < output.index("Revoked:")
     assert theft.balances() == [10000, 2000, 0]
     assert theft.query(lambda device: find_nights(device.views)[0].part_of(first_night.device.serial)) == first_night
 
@@ -104,7 +104,7 @@ def test_dry_run_and_list_sign_nothing(theft):
     output = theft.run("--cut", theft.before_theft, "--dry-run")
     assert f"Balances fall by 50000 minor units: {wristband_number(theft.thief.card)}" in output
     assert "Wristbands affected: 1." in output and "cases credit-top-up" in output
-    assert theft.run("--list").count("issue") == 3
+    assert theft.run("--list").count("first top-up") == 3
     assert "has no entries" in theft.run("--list", name="bar")
     assert "cannot be combined" in theft.run("--list", "--cut", "none", status=2)
     assert (theft.statements(), theft.query(lambda device: device.entries_held)) == (0, entries)

@@ -70,7 +70,7 @@ def test_sale_whose_tenders_do_not_pay_its_lines_is_invalid() -> None:
     short = replace(SALE, tenders=(Tender(PaymentMethod.CASH, 600, b""),))
     entry = decode_entry(log.append(Kind.SALE, short.encode()))
     error = validation_error(entry, parse_genesis(log.entries[0], venue.root), venue.root)
-    assert error == "its lines come to 650 and its tenders to 600"
+    assert error == "the items total 650 but the payments 600, in minor units"
 
 
 @pytest.mark.parametrize(

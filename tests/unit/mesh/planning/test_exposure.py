@@ -150,7 +150,7 @@ def test_example_plan_works_unchanged(example):
     result = run(example)
     assert result.exit_code == 0, result.output
     words = " ".join(result.stdout.split())
-    assert "The limit that decides is the offline ceiling: half of it leaves EUR 11100.00." in words
+    assert "limit is the offline ceiling: halving it reduces the loss to EUR 11100.00." in words
     assert re.search("[⠁-⣿]{3}", result.stdout), "a line of the plot"
     assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
@@ -182,7 +182,7 @@ def test_balance_is_only_a_what_if_option(example):
 
 def test_ceiling_is_recommended_if_only_the_balance_bounds_the_loss(example):
     words = " ".join(run(example, "--balance", "25").stdout.split())
-    assert "Set an offline ceiling below EUR 25.00: EUR 12.50 leaves EUR 4625.00, whatever is on" in words
+    assert "Set an offline ceiling below EUR 25.00: EUR 12.50 limits the loss to EUR 4625.00, whatever" in words
     assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 462_500
 
 
@@ -205,9 +205,9 @@ def test_plot_file_is_self_contained(example, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ((), "There is no venue yet"),
+        ((), "No zones were given"),
         (("--zone", "a=3", "--velocity", "9"), "write 12/10m"),
-        (("--zone", "a=3", "--velocity", "9/2h"), "velocity window s must be from 1 to 3600"),
+        (("--zone", "a=3", "--velocity", "9/2h"), "--velocity (seconds) must be from 1 to 3600"),
         (("--zone", "a=3", "--ceiling", "much"), "'much' is not an amount of EUR"),
         (("--zone", "a=3", "--pace", "0s"), "a tap takes at least a second"),
     ],

@@ -199,7 +199,7 @@ def test_example_report_matches_the_documentation_and_lists_each_chip(tmp_path):
     assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words
     assert "ntag wristbands: any device of the event 3458 20.00 69160.00" in words
     assert "up to EUR 79160.00" in words and "EUR 69160.00 in sales and EUR 10000.00 in cash" in words
-    assert "The limit that decides there is the per-tap cap: half of it leaves EUR 34580.00." in words
+    assert "The most effective limit here is the per-tap cap: halving it reduces them to EUR 34580.00." in words
 
 
 def test_report_uses_the_venues_limits_and_chips(tmp_path):

@@ -13,7 +13,7 @@ from mesh.spreadsheets.devices import BadDeviceList, read_device_list
 
 ZONES = ("north", "south")
 ROLES = "reader, till, manager, courier, gateway, settlement"
-AGAIN = ". No code was made: correct the list and try again"
+AGAIN = ". No codes were created: correct the list and try again"
 
 
 def error_for(text, zones=ZONES):

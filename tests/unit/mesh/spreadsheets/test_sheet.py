@@ -65,7 +65,7 @@ def test_everything_unused_is_reported():
     read("Summer\nproduct;Cost;Preis;;\nBeer;2;6;x;", notes)
     assert notes == [
         "Text above the header is not used: line 1.",
-        "One column is read by synonym: 'Preis' as 'price'.",
+        "Using column 'Preis' as 'price'.",
         "Columns 'Cost', 4 (no heading) are not used.",
     ]
 

@@ -54,22 +54,22 @@ def test_every_kind_of_loss_is_named_with_its_amount():
     text = history_text()
     for line in (
         f"'Bar B', fingerprint {LOST.fingerprint}\n",
-        "money: 5 of 8 known entries, 2026-05-28 20:26 UTC to 2026-05-28 20:27 UTC by its clock",
-        "by its clock; 3 MISSING, sales of EUR 12.50",
+        "money: 5 of 8 known entries, 2026-05-28 20:26 UTC to 2026-05-28 20:27 UTC (device clock)",
+        "(device clock); 3 MISSING, sales of EUR 12.50",
         "(lane unknown): 0 of 2 known entries; 2 MISSING, amount unknown",
         "Recovered: 1 x top-up (EUR 20.00), 3 x sale (EUR 19.50)",
         "not charged to wristbands: 1 x sale (EUR 6.50)",
-        "Shown by wristbands only: 2 taps, spent EUR 8.00, credited EUR 0.00, and 1 of unknown amount",
-        f"wristband {CARD.hex()}, write 4: spent EUR 8.00, read by 'Bar A' 03030303:7",
-        "write 9: UNKNOWN AMOUNT, the records do not form a single chain",
-        "that end at this device: 3 taps, spent EUR 9.00, credited EUR 5.00",
-        "write 5 to 7: spent EUR 9.00, credited EUR 5.00",
+        "Reconstructed from wristbands: 2 taps, spent EUR 8.00, credited EUR 0.00, and 1 of unknown amount",
+        "wristband 7772-6973, tap 4: spent EUR 8.00, read by 'Bar A' 03030303:7",
+        "tap 9: UNKNOWN AMOUNT, the wristband's records are inconsistent",
+        "taps at other devices: 3 taps, spent EUR 9.00, credited EUR 5.00",
+        "tap 5 to 7: spent EUR 9.00, credited EUR 5.00",
         "possibly this one: 2 taps, spent EUR 3.00",
-        "to be credited to the guest: 1 taps, spent EUR 1.00",
-        "without a valid signature: 1 records; excluded from the totals",
+        "to be credited to the guest: 1 tap, spent EUR 1.00",
+        "without a valid signature: 1, excluded from the totals",
         "Entries known to be missing: 5.",
         "include only signed entries",
-        "CANNOT BE KNOWN. Sales at most EUR 42.00",
+        "Such sales total at most EUR 42.00",
     ):
         assert line in text
     assert "REVOKED" not in text
@@ -84,5 +84,5 @@ def test_records_of_a_revoked_device_come_with_a_warning():
 
 def test_unknown_bound_and_currency_are_reported():
     text = history_text(bound=None, currency=None)
-    assert "Their amount is unbounded, because the device could raise balances" in text
+    assert "There is no upper limit, because the device could top up wristbands" in text
     assert "spent 800 minor units" in text

@@ -347,8 +347,8 @@ def test_name_can_be_reused_with_new_keys(office, how):
         2, *_sign(office, _request(office), office.directory / "x")
     )
     shown = office.run("venue", "show", "--venue", office.venue)
-    assert f"{first.fingerprint}, {'retired' if how == 'retire' else 'REVOKED by statement 1'}" in shown
-    assert f"{second.fingerprint}\n" in shown
+    assert f"{first.fingerprint}  {'retired' if how == 'retire' else 'REVOKED (revocation 1)'}" in shown
+    assert f"{second.fingerprint}  active\n" in shown
 
 
 @pytest.mark.proves("B6")

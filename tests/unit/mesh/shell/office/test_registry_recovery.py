@@ -173,8 +173,6 @@ def test_restored_office_commands_explain_how_to_recover(tmp_path):
     assert refused.exit_code == 2
     assert "are unknown here" in " ".join(refused.stderr.split())
     for shown in ("show", "codes"):
-        assert (
-            "is not known here yet" in CliRunner().invoke(venue_command, [shown, "--venue", str(event.office)]).stdout
-        )
+        assert "may be missing" in CliRunner().invoke(venue_command, [shown, "--venue", str(event.office)]).stdout
     assert CliRunner().invoke(venue_command, ["moved", "--venue", str(event.office)]).exit_code == 0
     assert CliRunner().invoke(venue_command, ["enrol", "Bar A", *options]).exit_code == 0

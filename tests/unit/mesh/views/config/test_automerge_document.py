@@ -298,7 +298,7 @@ def test_error_names_the_invalid_zone(zones):
 
 
 def test_oversized_edit_is_rejected():
-    message = "the edit does not fit into one entry: make several smaller ones"
+    message = "the edit is too large: split it into several smaller ones"
     spare = ENTRY_BODY_BYTES_MAX - len(unchecked_change(put("card_id_key", ScalarType.Bytes, bytes(20_000)))) + 20_000
     assert len(unchecked_change(put("card_id_key", ScalarType.Bytes, bytes(spare)))) == ENTRY_BODY_BYTES_MAX
     assert edit_error(ConfigEdit(card_id_key=bytes(spare + 1))) == message

@@ -32,7 +32,7 @@ def test_a_first_list_is_shown_with_every_field():
         ),
         "new: Cup, EUR 2.00",
     )
-    assert (result.summary, result.warnings) == ("2 products: 2 new, 0 changed, 0 no longer sold.", ())
+    assert (result.summary, result.warnings) == ("2 products: 2 new, 0 changed, 0 removed.", ())
 
 
 @pytest.mark.parametrize(
@@ -58,11 +58,11 @@ def test_new_changed_and_removed_products_are_listed_and_counted():
         [same, changed, removed], [same, replace(changed, name="p2", price_minor=700), *priced(300, first=4)]
     )
     assert result.changes == (
-        "p2: EUR 7.00, was EUR 6.50; was written 'P2'",
+        "p2: EUR 7.00, was EUR 6.50; renamed from 'P2'",
         "new: P4, EUR 3.00",
-        "not sold any more: P3, was EUR 2.00",
+        "removed: P3, was EUR 2.00",
     )
-    assert result.summary == "3 products: 1 new, 1 changed, 1 no longer sold."
+    assert result.summary == "3 products: 1 new, 1 changed, 1 removed."
     assert review([BEER, CUP], [BEER, CUP]).changes == ()
     assert review([BEER, CUP], [CUP, BEER]).changes == ("The order of the products changed.",)
 
@@ -133,7 +133,7 @@ def test_an_unknown_bar_is_named_with_the_closest_match_and_its_products():
     products = [replace(product, bars=("Bar A", "Fish n Chips")) for product in priced(*[400] * 7)]
     assert review(products, products).warnings == (
         (
-            "WARNING: no enrolled or invited register is called 'Fish n Chips' (did you mean 'Fish and Chips'?). It is "
+            "WARNING: no register is called 'Fish n Chips' (did you mean 'Fish and Chips'?). It is "
             "listed as a bar for P1, P2, P3, P4, P5 and 2 more."
         ),
     )

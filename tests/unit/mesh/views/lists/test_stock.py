@@ -55,8 +55,8 @@ def test_import_tolerates_titles_case_and_blank_cells() -> None:
     [
         ("bar,product\nA,Beer\n", "missing column 'number'"),
         ("bar,product,number\nA,Bear,1\n", "line 2: 'Bear' is not on the price list (did you mean 'Beer'?)"),
-        ("bar,product,number\nA,Beer,1.5\n", "line 2: '1.5' is no whole number"),
-        ("bar,product,number\nA,Beer,1000001\n", "is no whole number up to 1000000"),
+        ("bar,product,number\nA,Beer,1.5\n", "line 2: '1.5' is not a whole number"),
+        ("bar,product,number\nA,Beer,1000001\n", "is not a whole number up to 1000000"),
         ("bar,product,number\nA,Beer,1\nB,Beer,2\na,beer,2\n", "line 4: beer for A duplicates line 2"),
         ("bar,product,number\n,Beer,1\n", "line 2: a device's name must have 1 to 64 characters"),
         ("bar,product,number\nA,Beer,0\n", "the list has no quantities"),

@@ -128,6 +128,6 @@ def test_violation_message_recommends_an_action() -> None:
     top_up(log, 1, 1_000_000)
     (excess, _) = view_of(log).beyond(CAPS, 0)
     assert describe_cap_violation(excess, Currency("EUR", 2)) == (
-        "look at Till 3: it topped up EUR 10000.00 in one tap, above the cap of EUR 1.00. Count its cash "
-        "box. If the till is missing or stolen: tapmesh venue revoke 'Till 3'"
+        "Till 3 topped up EUR 10000.00 in one tap, above the cap of EUR 1.00. Count its cash drawer. "
+        "If the till is missing or stolen: tapmesh venue revoke 'Till 3'"
     )

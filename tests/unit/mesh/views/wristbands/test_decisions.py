@@ -114,7 +114,7 @@ def test_full_reimbursement_at_a_till_resolves_a_case_until_the_clone_pays_again
 
 def test_cap_limits_a_credit_and_prevents_an_unfunded_unblock():
     scene = ClonedWristband(cap_minor=2000)
-    with pytest.raises(CannotResolve, match=r"EUR 10\.00 more than the venue's cap"):
+    with pytest.raises(CannotResolve, match=r"EUR 10\.00 more than the reimbursement cap"):
         scene.draft(UNBLOCK, scene.own)
     assert scene.draft(CREDIT, scene.own).above_cap_minor == 1000
     scene.decide(CREDIT, scene.own)

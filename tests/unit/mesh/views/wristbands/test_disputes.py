@@ -209,7 +209,7 @@ def test_clone_that_paid_first_is_credited_once_and_within_the_cap(scene, by):
     first = copy.sell(scene.bar_b, 5000)
     copy.sell(scene.bar_b, 4000)
     naming = {"keep": "till"} if by == "bar" else {"first": first}
-    with pytest.raises(CannotResolve, match="cannot pay again"):
+    with pytest.raises(CannotResolve, match="cannot be unblocked"):
         scene.resolve(UNBLOCK, **naming)
     assert scene.resolve(**naming).is_new and not scene.resolve(**naming).is_new
     assert scene.balance() == 10000 and not scene.replica().accepts(copy)

@@ -1,0 +1,30 @@
+"""Short phrases that the output of several commands shares."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from mesh.core.currency import Currency
+from mesh.core.kinds import Operation
+
+
+def format_count(number: int, singular: str, plural: str = "") -> str:
+    """Return a number with its noun.
+
+    >>> format_count(1, "device"), format_count(1200, "entry", "entries")
+    ('1 device', '1,200 entries')
+    """
+    return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
+
+
+def format_entries(number: int, adjective: str = "log") -> str:
+    return format_count(number, f"{adjective} entry", f"{adjective} entries")
+
+
+def operation_label(operation: Operation) -> str:
+    return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
+
+
+def money_format(currency: Currency | None) -> Callable[[int], str]:
+    """Return the formatter for amounts. It uses minor units while the venue's currency is unknown."""
+    return (lambda minor: f"{minor} minor units") if currency is None else currency.format
