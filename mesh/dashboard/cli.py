@@ -41,7 +41,7 @@ NICENESS: Final = 10
     type=EndpointType(),
     default=DEFAULT_ADDRESS,
     show_default=True,
-    help="Address to serve on. Any other than loopback uses HTTPS with a self-signed certificate.",
+    help="Address to serve on. Any address but loopback uses HTTPS with a self-signed certificate.",
 )
 @metrics_option()
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines; the address includes the token.")

@@ -93,7 +93,7 @@ function setText(node, text) {
 function showFreshness() {
   const ageS = report ? report.age_s + Math.max(0, Date.now() - receivedMs) / 1000 : 0;
   let alert = failure;
-  if (!report) alert ??= ["Reading…", "The first report takes a few seconds."];
+  if (!report) alert ??= ["Loading…", "The first report takes a few seconds."];
   else if (ageS > report.overdue_s) alert ??= ["Out of date", "Waiting for a new report."];
 
   element("alert").hidden = !alert;

@@ -64,7 +64,7 @@ def _verdict(report: NightReport) -> Markup:
     sign = tag("svg.sign", tag("path", stroke="none", d=shape), tag("path", fill="none", d=mark), viewBox="0 0 100 100")
     state = "complete" if report.is_complete else "provisional"
     observer = report.observer.name + ("" if report.observer.is_running else ", which is not running")
-    place = f"{report.venue}, night {report.night}: {state}, as seen by {observer}."
+    place = f"{report.venue}, night {report.night}: {state}. Source: {observer}."
     summary = tag("p", tag("b", " ".join(_summary(report))), " ", tag("span", place))
     return tag("header.band", sign, tag("h1", headline(report)), summary, id="verdict", data_light=light)
 
@@ -75,7 +75,7 @@ def _summary(report: NightReport) -> Iterator[str]:
     if report.is_complete and (closed_ms := _last_close_ms(report)) is not None:
         yield f"Last close: {clock(report, closed_ms)}."
     if missing_minor := sum(device.money.missing_minor for device in report.devices):
-        yield f"At least {report.currency} {amount(report, missing_minor)} has not arrived here."
+        yield f"At least {report.currency} {amount(report, missing_minor)} is not synced."
 
 
 def _money(report: NightReport) -> Markup:
@@ -91,7 +91,7 @@ def _money(report: NightReport) -> Markup:
         for place, minor in report.money_places().items()
     )
     settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
-    bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Share in the ledger")
+    bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Settled share of sales")
     content = tag("ol.way", steps), bar if settled_minor or pending_minor else None, sections.note(_sources(report))
     return sections.section("money", f"Where the money is, {report.currency}", content)
 
@@ -100,18 +100,20 @@ def _sources(report: NightReport) -> str:
     """Give the total of the places, and the amounts that it came from."""
     (label, top_ups_minor), *others = report.money_sources().items()
     total_minor = sum(report.money_places().values())
-    text = f"Total {amount(report, total_minor)}, from {label}: {amount(report, top_ups_minor)}"
+    text = f"Total {amount(report, total_minor)} = {amount(report, top_ups_minor)} {label}"
     if report.money.unsettled_top_ups_minor:
-        text += f" ({amount(report, report.money.unsettled_top_ups_minor)} of it not yet in the ledger)"
-    return "; ".join((text, *(f"{label}: {amount(report, minor)}" for label, minor in others if minor)))
+        text += f" ({amount(report, report.money.unsettled_top_ups_minor)} not settled yet)"
+    return " + ".join((text, *(f"{amount(report, minor)} {label}" for label, minor in others if minor)))
 
 
 def _problems(report: NightReport) -> Markup:
     groups = _group_problems(report.problems)
     items = [tag(f"li.{group[0].severity}", _problem(report, group[0]), _folded(report, group[1:])) for group in groups]
     if not items:
-        return sections.section("problems", "Problems", sections.note("None is known."))
-    return sections.section("problems", f"{count(len(report.problems), 'problem')}, worst first", tag("ol", items))
+        return sections.section("problems", "Problems", sections.note("None reported."))
+    return sections.section(
+        "problems", f"{count(len(report.problems), 'problem')}, most urgent first", tag("ol", items)
+    )
 
 
 def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
@@ -141,7 +143,7 @@ def _emphasise(subject: str, text: str) -> Content:
 def _folded(report: NightReport, problems: Sequence[Problem]) -> Markup | None:
     if not problems:
         return None
-    summary = f"{len(problems):,} more of this kind: {name_list([problem.subject for problem in problems])}"
+    summary = f"{len(problems):,} more like this: {name_list([problem.subject for problem in problems])}"
     items = (tag("li", _problem(report, problem)) for problem in problems[: sections.ROWS_MAX])
     identifier = f"more-{problems[0].severity}-{problems[0].code}"
     return tag("details", tag("summary", summary), tag("ol", items), sections.omitted(problems), id=identifier)

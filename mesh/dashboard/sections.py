@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence, Sized
+from collections.abc import Callable, Iterable, Mapping, Sequence, Sized
 from typing import Final, TypeVar
 
 from mesh.dashboard.text import amount, clock, count, name_list, natural_order
@@ -21,12 +21,19 @@ from mesh.views.night.report import (
     SellingDevice,
     ZoneBacklog,
 )
+from mesh.views.wristbands.losses import LossAccount
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
 _UNFOLDED_ROWS: Final = 4
 _UNFOLDED_DEVICES_MAX: Final = 12
+_LOSS_TYPES: Final[Mapping[str, str]] = {
+    LossAccount.LOSS: "Loss",
+    LossAccount.SUSPENSE: "In suspense",
+    LossAccount.UNPOSTED: "Possible loss",
+    LossAccount.BORNE_BY_VENUE: "Reimbursed by the venue",
+}
 _Item = TypeVar("_Item")
 
 
@@ -67,7 +74,7 @@ def cases(report: NightReport) -> Markup:
                 "li",
                 tag("b", tap.device),
                 tag("span", clock(report, tap.time_ms)),
-                tag("span", f"{tap.operation.replace('_', ' ')} {amount(report, tap.amount_minor)}"),
+                tag("span", f"{tap.operation.replace('_', '-')} {amount(report, tap.amount_minor)}"),
             )
             for tap in case.taps
         )
@@ -75,7 +82,7 @@ def cases(report: NightReport) -> Markup:
         return tag("article.case", title, tag("ul", taps), _block_status(report, case))
 
     ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -sum(case.risk)))
-    content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None is known.")
+    content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None reported.")
     return section("cases", "Double spends", content)
 
 
@@ -88,21 +95,21 @@ def _block_status(report: NightReport, case: Case) -> Markup | None:
     ]
     if not places:
         return None
-    return tag("p.block", tag("mark", "Block not confirmed"), " ", name_list(list(dict.fromkeys(places))))
+    return tag("p.block", tag("mark", "Block not confirmed at"), " ", name_list(list(dict.fromkeys(places))))
 
 
 def backlogs(report: NightReport) -> Markup | None:
     def row(backlog: ZoneBacklog) -> Sequence[Content]:
         needs_courier = any(update.is_whole_zone for update in backlog.updates)
         zone = tag("mark" if needs_courier else "span", backlog.zone or UNKNOWN_ZONE)
-        return zone, name_list(backlog.bars) or "None heard yet", describe_updates(backlog.updates)
+        return zone, name_list(backlog.bars) or "No contact yet", describe_updates(backlog.updates)
 
     def table(some: Sequence[ZoneBacklog]) -> Markup:
-        return _table(("Zone", "Bars", "Not known to have"), map(row, some))
+        return _table(("Zone", "Bars", "Not confirmed"), map(row, some))
 
     if not report.backlogs:
         return None
-    return section("backlogs", "Undelivered blocks and decisions", _fold("backlogs", report.backlogs, table))
+    return section("backlogs", "Urgent updates to deliver", _fold("backlogs", report.backlogs, table))
 
 
 def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
@@ -119,34 +126,35 @@ def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
         )
         return (
             tag(f"span.lamp.{lamp(device)}", device.name),
-            (_device_state(report, device), action),
-            f"{lags[device.serial]:,}" if device.serial in lags else "–",
+            (_device_state(report, device, lags.get(device.serial, 0)), action),
             amount(report, device.money.unsettled_minor),
         )
 
     def zone_table(zone: Zone) -> Markup:
         summary = tag("summary", tag("b", zone.name), " ", count_states(zone.devices))
-        table = _table(("Bar", "State", "Lag", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
+        table = _table(("Bar", "State", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
         return tag("details", summary, table, omitted(zone.devices), id=f"zone-{zone.name}", open=is_open)
 
     tables = [zone_table(zone) for zone in zones if zone.devices]
-    return section("devices", "Bars", tables or note("No selling device is known."))
+    return section("devices", f"Bars and tills, {report.currency}", tables or note("No bars or tills yet."))
 
 
-def _device_state(report: NightReport, device: SellingDevice) -> str:
+def _device_state(report: NightReport, device: SellingDevice, lag_entries: int) -> str:
     presence, parts = device.presence, [device.state.replace("_", " ").capitalize()]
     if device.closed_ms is not None and device.state is DeviceState.CLOSED:
         parts[0] += f" at {clock(report, device.closed_ms)}"
     elif device.state is DeviceState.SILENT and presence.awaits_courier:
         parts[0] = _courier_state(report, presence)
     elif device.state is DeviceState.SILENT:
-        parts[0] = "Never heard" if presence.heard_ms is None else f"Silent since {clock(report, presence.heard_ms)}"
+        parts[0] = "No contact yet" if presence.heard_ms is None else f"Silent since {clock(report, presence.heard_ms)}"
     if device.money.missing_minor:
-        parts.append(f"at least {amount(report, device.money.missing_minor)} missing")
+        parts.append(f"at least {amount(report, device.money.missing_minor)} not synced")
     elif device.missing_entries:
-        parts.append(f"{count(device.missing_entries, 'entry', 'entries')} missing")
+        parts.append(f"{count(device.missing_entries, 'entry', 'entries')} not synced")
+    elif lag_entries:
+        parts.append(f"{count(lag_entries, 'entry', 'entries')} to sync")
     if presence.reached_by is not None and not presence.is_active and not device.is_complete:
-        parts.append(f"last reached by {presence.reached_by.name} at {clock(report, presence.reached_by.time_ms)}")
+        parts.append(f"last contact with {presence.reached_by.name} at {clock(report, presence.reached_by.time_ms)}")
     if device.has_later_sales:
         parts.append("has sales in the next night")
     return "; ".join(parts)
@@ -161,10 +169,10 @@ def latency(report: NightReport) -> Markup:
     taps = report.latency
     if taps is None:
         return section("latency", "Tap latency", note("No reader has reported its tap times yet."))
-    percentiles = {"p50": taps.p50_ms, "p90": taps.p90_ms, "p99": taps.p99_ms, "p99.9": taps.p999_ms}
+    percentiles = {"50%": taps.p50_ms, "90%": taps.p90_ms, "99%": taps.p99_ms, "99.9%": taps.p999_ms}
     rows = (
         (
-            tag("span", name),
+            tag("span", f"{name} within"),
             tag("progress", max=taps.p999_ms, value=ms),
             tag("data", f"{ms:,.{1 if ms < 10 else 0}f} ms"),
         )
@@ -176,14 +184,14 @@ def latency(report: NightReport) -> Markup:
 
 def gateways(report: NightReport) -> Markup:
     def row(gateway: Gateway) -> Sequence[Content]:
-        waiting = gateway.unforwarded_entries
-        return gateway.name, _gateway_state(report, gateway), "–" if waiting is None else f"{waiting:,}"
+        waiting = "–" if gateway.unforwarded_entries is None else count(gateway.unforwarded_entries, "entry", "entries")
+        return gateway.name, _gateway_state(report, gateway), waiting
 
     def table(some: Sequence[Gateway]) -> Markup:
-        return _table(("Gateway", "State", "Entries to go"), map(row, some))
+        return _table(("Gateway", "State", "To upload"), map(row, some))
 
     ordered = sorted(report.gateways, key=is_forwarding)
-    return section("gateways", "Gateways", _fold("gateways", ordered, table) if ordered else note("None is known."))
+    return section("gateways", "Gateways", _fold("gateways", ordered, table) if ordered else note("None reported."))
 
 
 def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
@@ -191,10 +199,10 @@ def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
     if not gateway.presence.is_active and gateway.presence.awaits_courier:
         return _courier_state(report, gateway.presence)
     if not gateway.presence.is_active:
-        return tag("mark", "Never heard" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
+        return tag("mark", "No contact yet" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
     if gateway.uplink_up is False:
-        return tag("mark", "Uplink down" + ("" if down_ms is None else f" since {clock(report, down_ms)}"))
-    return "Uplink up" if gateway.uplink_up else "Uplink unknown"
+        return tag("mark", "Cannot upload" + ("" if down_ms is None else f" since {clock(report, down_ms)}"))
+    return "Online" if gateway.uplink_up else "Running; no upload reported yet"
 
 
 def couriers(report: NightReport) -> Markup | None:
@@ -203,7 +211,7 @@ def couriers(report: NightReport) -> Markup | None:
         return courier.name, name_list(courier.carrying_from) or "–", seen
 
     def table(some: Sequence[Courier]) -> Markup:
-        return _table(("Courier", "Carries sales of", "Last seen"), map(row, some))
+        return _table(("Courier", "Carrying sales from", "Last seen"), map(row, some))
 
     ordered = sorted(report.couriers, key=lambda courier: (not courier.carrying_from, -courier.seen_ms))
     return section("couriers", "Couriers", _fold("couriers", ordered, table)) if ordered else None
@@ -213,9 +221,9 @@ def drawers(report: NightReport) -> Markup | None:
     def row(drawer: Drawer) -> Sequence[Content]:
         difference = amount(report, drawer.difference_minor or 0)
         return (
-            drawer.device if drawer.z is None else f"{drawer.device}, Z {drawer.z}",
+            drawer.device if drawer.z is None else f"{drawer.device}, Z report {drawer.z}",
             amount(report, drawer.expected_minor),
-            "not yet" if drawer.counted_minor is None else amount(report, drawer.counted_minor),
+            "Not yet" if drawer.counted_minor is None else amount(report, drawer.counted_minor),
             "–" if drawer.difference_minor is None else tag("mark" if drawer.difference_minor else "span", difference),
         )
 
@@ -230,9 +238,9 @@ def drawers(report: NightReport) -> Markup | None:
 def losses(report: NightReport) -> Markup | None:
     def table(some: Sequence[Loss]) -> Markup:
         rows = (
-            (loss.account.replace("_", " ").capitalize(), loss.text, amount(report, loss.amount_minor)) for loss in some
+            (_LOSS_TYPES.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)) for loss in some
         )
-        return _table(("Account", "Reason", report.currency), rows)
+        return _table(("Type", "Reason", report.currency), rows)
 
     ordered = sorted(report.losses, key=lambda loss: -abs(loss.amount_minor))
-    return section("losses", "Losses and suspense", _fold("losses", ordered, table)) if ordered else None
+    return section("losses", "Losses and unresolved amounts", _fold("losses", ordered, table)) if ordered else None

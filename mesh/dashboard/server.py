@@ -68,7 +68,7 @@ async def open_endpoint(directory: Path, listen: Endpoint, report: Callable[[str
     try:
         listeners, port = await open_listeners(listen.host, listen.port, report)
     except OSError as error:
-        problem = "is taken by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
+        problem = "is in use by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
         raise LocalError(f"{listen} {problem}; nothing was started. Choose another with --listen HOST:PORT") from error
     host, ip = listen.host.lower(), _parse_ip(listen.host)
     names = {host, "localhost"}

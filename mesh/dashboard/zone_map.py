@@ -33,12 +33,13 @@ _RING_NODES_MAX: Final = 24
 _GRID_LINKS_MAX: Final = 5
 """A larger zone is a grid, which shows only the links that lag most."""
 _COURIERS_MAX: Final = 2
+_COURIER_HEIGHT: Final = 3 * _LINE
 _LEGEND: Final = {
     "active": "active",
     "by_courier": "awaiting a courier",
     "silent": "silent",
     "closing": "closed, syncing",
-    "closed": "complete",
+    "closed": "closed, settled",
 }
 
 
@@ -71,15 +72,15 @@ class _Box:
 
 
 def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
-    title = "Zones, links and couriers"
+    title = "Site map"
     if not zones:
-        return section("map", title, note("No device is known."))
+        return section("map", title, note("No devices yet."))
     boxes, reachable = list(_lay_out(zones)), reachable_serials(report)
     content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box, reachable) for box in boxes]
     height = boxes[-1].y + boxes[-1].height + 1
     picture = tag("svg.map", content, viewBox=f"-1 0 {_WIDTH + 2} {height}", role="img", aria_label=title)
     legend = [tag(f"li.lamp.{style}", text) for style, text in _LEGEND.items()]
-    return section("map", title, picture, tag("ul.legend", legend, tag("li", "lag is in entries")))
+    return section("map", title, picture, tag("ul.legend", legend))
 
 
 def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
@@ -89,7 +90,7 @@ def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
         row = [(zone, _place_nodes(zone, width)) for zone in zones[index : index + 2]]
         lowest = max((node.y + node.height for _, nodes in row for node in nodes.values()), default=0)
         text_y = max(_TITLE_HEIGHT + _GRAPH_HEIGHT, lowest) + _LINE - 4
-        height = text_y + max(min(len(zone.couriers), _COURIERS_MAX) for zone, _ in row) * 2 * _LINE + 12
+        height = text_y + max(min(len(zone.couriers), _COURIERS_MAX) for zone, _ in row) * _COURIER_HEIGHT + 12
         for column, (zone, nodes) in enumerate(row):
             yield _Box(zone, column * (_WIDTH - width), y, width, height, text_y, nodes)
         y += height + _GAP
@@ -131,10 +132,10 @@ def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     silent = sum(node.style.endswith("silent") for node in nodes.values())
     lag = max((link.lag_entries for link in links), default=None)
     is_cut_off = bool(nodes) and reachable.isdisjoint(nodes)
-    state = "no link" if lag is None else f"lag {lag:,}" if lag else "in sync"
+    state = "No peers" if lag is None else _describe_lag(lag)
     if is_cut_off:
         is_served = any(device.presence.courier_due_ms is not None for device in box.zone.devices)
-        state = "by courier" if is_served else "no connection"
+        state = "Synced by courier" if is_served else "No connection"
     y = box.text_y
     return tag(
         "g",
@@ -149,6 +150,10 @@ def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     )
 
 
+def _describe_lag(entries: int) -> str:
+    return f"{entries:,} to sync" if entries else "In sync"
+
+
 def _curve(first: _Node, second: _Node, middle: float) -> str:
     """Bend a link towards the middle of its box, so that it does not pass behind other devices."""
     x1, x2 = (node.x + max(-node.width / 2, min(node.width / 2, middle - node.x)) for node in (first, second))
@@ -156,7 +161,8 @@ def _curve(first: _Node, second: _Node, middle: float) -> str:
 
 
 def _node(node: _Node) -> Markup:
-    title = tag("title", f"{node.name}: {node.style.replace('.', ', ').replace('_', ' ')}")
+    states = (_LEGEND.get(style, style.replace("_", " ")) for style in node.style.split("."))
+    title = tag("title", f"{node.name}: {', '.join(states)}")
     x, y = node.x - node.width / 2, node.y - node.height / 2
     radius = 2 if node.style.startswith("gateway") else node.height / 2
     shape = tag("rect", x=x, y=y, width=node.width, height=node.height, rx=radius)
@@ -169,14 +175,16 @@ def _node(node: _Node) -> Markup:
 def _couriers(report: NightReport, box: _Box) -> Iterator[Content]:
     """Draw the couriers that were seen last. The table of couriers has them all."""
     for index, courier in enumerate(box.zone.couriers[:_COURIERS_MAX]):
-        y, sources = box.text_y + (2 * index + 1) * _LINE + 2, courier.carrying_from
-        seen = "here now" if courier.is_connected else f"seen {clock(report, courier.seen_ms)}"
-        load = f", carries {count(len(sources), 'bar')}" if sources else ""
+        y, sources = box.text_y + index * _COURIER_HEIGHT + _LINE + 2, courier.carrying_from
+        seen = "Connected" if courier.is_connected else f"Last seen {clock(report, courier.seen_ms)}"
         yield tag(
             "rect.phone.connected" if courier.is_connected else "rect.phone", x=11, y=y - 8, width=12, height=21, rx=3
         )
         yield _label("courier", courier.name, box.width - 36, x=30, y=y)
-        yield _label("", seen + load, box.width - 32, x=30, y=y + _LINE - 2)
+        yield _label("", seen, box.width - 32, x=30, y=y + _LINE - 2)
+        if sources:
+            load = f"Has sales from {count(len(sources), 'bar')}"
+            yield _label("", load, box.width - 32, x=30, y=y + 2 * (_LINE - 2))
 
 
 def _zone_links(links: Sequence[Link], boxes: Sequence[_Box]) -> Iterator[Markup]:
@@ -188,7 +196,7 @@ def _zone_links(links: Sequence[Link], boxes: Sequence[_Box]) -> Iterator[Markup
             lags[first, second] = max(lags.get((first, second), 0), link.lag_entries)
     for (first, second), lag in sorted(lags.items(), key=lambda item: item[1]):
         (x1, y1), (x2, y2), middle = boxes[first].port, boxes[second].port, _WIDTH / 2
-        title = f"{boxes[first].zone.name} and {boxes[second].zone.name}: lag {lag:,}"
+        title = f"{boxes[first].zone.name} and {boxes[second].zone.name}: {_describe_lag(lag)}"
         yield _line(lag, f"M{x1} {y1}C{middle} {y1} {middle} {y2} {x2} {y2}", tag("title", title))
 
 
@@ -200,7 +208,9 @@ def _ledger(boxes: Sequence[_Box]) -> Iterator[Markup]:
         x, y, lane = box.port[0], box.y + 16, middle + (box.port[0] - middle) / 4
         uplinks.append(is_up)
         yield tag("path.uplink" if is_up else "path.uplink.down", d=f"M{x} {y}Q{lane} {y} {lane} {y - 14}V26")
-    text = "Ledger" if any(uplinks) else "Ledger: no known uplink"
+    gateways = [gateway for box in boxes for gateway in box.zone.gateways]
+    is_down = bool(gateways) and all(one.presence.is_active and one.uplink_up is False for one in gateways)
+    text = "Ledger" if any(uplinks) else "Ledger: no connection" if is_down else "Ledger: state unknown"
     shape = tag("rect", x=middle - 80, y=2, width=160, height=24, rx=2)
     label = tag("text", text, x=middle, y=18, text_anchor="middle")
     yield tag("g.node.active" if any(uplinks) else "g.node.unreached", shape, label)

@@ -10,7 +10,8 @@ from typing import Final
 from mesh.dashboard.text import natural_order
 from mesh.views.night.report import BY_COURIER, Courier, DeviceState, Gateway, NightReport, Presence, SellingDevice
 
-UNKNOWN_ZONE: Final = "zone unknown"
+UNKNOWN_ZONE: Final = "Unknown zone"
+_STATE_NAMES: Final = {BY_COURIER: "awaiting a courier"}
 
 
 @dataclass(slots=True)
@@ -81,4 +82,5 @@ def count_states(devices: Sequence[SellingDevice]) -> str:
     """Summarise states, such as "2 silent, 15 active"."""
     order = dict.fromkeys((DeviceState.SILENT, DeviceState.ACTIVE, BY_COURIER, *DeviceState))
     states = [device.shown_state for device in devices]
-    return ", ".join(f"{states.count(state)} {state.replace('_', ' ')}" for state in order if state in states)
+    names = {state: _STATE_NAMES.get(state, state.replace("_", " ")) for state in order if state in states}
+    return ", ".join(f"{states.count(state)} {name}" for state, name in names.items())

@@ -132,5 +132,5 @@ def test_a_log_does_not_get_the_token_and_bad_arguments_are_explained(device, tm
         line = dashboard._lines.get(timeout=PATIENCE_S)
         assert TOKEN_FILE in line and (device / TOKEN_FILE).read_text() not in line
         taken = run(COMMAND, device, "--listen", urlsplit(line.split()[1]).netloc)
-        assert taken.returncode == 2 and "taken by another program" in taken.stderr
+        assert taken.returncode == 2 and "in use by another program" in taken.stderr
     assert run(COMMAND, tmp_path).returncode == 2 and not (tmp_path / TOKEN_FILE).exists()

@@ -101,9 +101,11 @@ def test_a_list_that_is_cut_says_so():
 def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
     assert len(parse(festival_night()).findall(".//*[@id='map']//g/g/title")) == 200 + 1
     text = text_of(parse(troubled_night()), "map")
-    assert all(part in text for part in ("lag 12", "2 silent", "Phone 7", "carries 2 bars", "no known uplink"))
-    assert text.index("forest") < text.index("no connection") < text.index("main")
-    assert text.count("no connection") == 1
+    assert all(
+        part in text for part in ("12 to sync", "2 silent", "Phone 7", "Has sales from 2 bars", "Ledger: no connection")
+    )
+    assert text.index("forest") < text.index("No connection") < text.index("main")
+    assert text.count("No connection") == 1
 
 
 @pytest.mark.parametrize("count", [1, 2, 8, 9, 24, 25, 200])
@@ -120,10 +122,16 @@ def test_devices_on_the_map_do_not_overlap_or_leave_their_zone(count, zones):
     assert all(dist(one[:2], other[:2]) >= one[3] for one, other in combinations(shapes, 2))
 
 
+def test_the_map_does_not_call_the_ledger_unreachable_if_its_gateway_is_silent():
+    night = troubled_night()
+    gateway = replace(night.gateways[0], presence=replace(night.gateways[0].presence, is_active=False))
+    assert "Ledger: state unknown" in text_of(parse(replace(night, gateways=(gateway,))), "map")
+
+
 def test_a_device_that_knows_nothing_has_a_page():
     empty = dict.fromkeys(("problems", "devices", "gateways", "links", "couriers", "drawers", "losses", "cases"), ())
     page = parse(replace(troubled_night(), **empty, money=MoneyPlaces(), latency=None))
-    assert "No device is known" in text_of(page, "map")
+    assert "No devices yet" in text_of(page, "map")
 
 
 @pytest.mark.parametrize(
@@ -135,7 +143,7 @@ def test_amounts_follow_the_currency(exponent, minor, text):
 
 def test_case_names_the_zones_and_bars_that_are_not_known_to_have_its_block():
     page = parse(troubled_night())
-    assert "Block not confirmed forest, Bar C" in text_of(page, "cases")
+    assert "Block not confirmed at forest, Bar C" in text_of(page, "cases")
     assert "forestForest bar, Lake bar1 wristband block and 1 revocation" in text_of(page, "backlogs")
     delivered = parse(complete_night())
     assert "Block not confirmed" not in text_of(delivered, "cases") and delivered.find(".//*[@id='backlogs']") is None
@@ -150,4 +158,4 @@ def test_resolved_case_shows_its_cost_and_the_money_adds_up():
     )
     assert "EUR 4.50 lost" in text_of(page, "cases") and "at risk" not in text_of(page, "cases")
     assert "10.50 on wristbands" in text_of(page, "money")
-    assert "Total 54.50, from top-ups less payouts: 50.00; lost: 4.50" in text_of(page, "money")
+    assert "Total 54.50 = 50.00 top-ups less payouts + 4.50 lost" in text_of(page, "money")
