@@ -26,11 +26,15 @@ def bench() -> None:
 
 
 @bench.command()
-@click.option("--entries", default=200_000, show_default=True, type=click.IntRange(min=1_000), help="Signed entries.")
+@click.option(
+    "--entries", default=200_000, show_default=True, type=click.IntRange(min=1_000), help="Number of log entries."
+)
 @click.option("--logs", default=50, show_default=True, type=click.IntRange(min=2), help="Number of logs.")
 @click.option("--readers", default=None, type=click.IntRange(min=1), help="Number of readers  [default: one per log]")
 @click.option("--cards", default=None, type=click.IntRange(min=10), help="Wristbands  [default: 2 in 5 entries]")
-@click.option("--clones", default=100, show_default=True, type=click.IntRange(min=0), help="Wristbands spent twice.")
+@click.option(
+    "--clones", default=100, show_default=True, type=click.IntRange(min=0), help="Number of cloned wristbands."
+)
 @click.option("--rounds", default=5, show_default=True, type=click.IntRange(min=1), help="Repetitions of the test.")
 @click.option("--seed", default=1, show_default=True, help="Random seed for the workload.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
@@ -58,7 +62,7 @@ def sync(
 
 
 @bench.command()
-@click.option("--taps", default=20_000, show_default=True, type=click.IntRange(min=1), help="Sales.")
+@click.option("--taps", default=20_000, show_default=True, type=click.IntRange(min=1), help="Number of sales.")
 @click.option(
     "--chip",
     type=click.Choice([chip.value for chip in Chip]),
@@ -69,7 +73,9 @@ def sync(
 @click.option(
     "--disk", type=click.Choice([disk.value for disk in BenchDisk]), default="here", show_default=True, help=_DISKS
 )
-@click.option("--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Initial entry count.")
+@click.option(
+    "--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Entries already stored."
+)
 @click.option(
     "--arriving",
     default=400_000,
@@ -95,7 +101,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
 ) -> None:
     """Measure tap latency while the reader catches up with a peer.
 
-    "Own" is the software's share, excluding NFC air time and disk syncs. Air time is modelled from the chip's timing
+    The "software" row excludes NFC air time and disk syncs. Air time is modelled from the chip's timing
     table and added to the measurement.
     """
     # Imported lazily: only this command needs the reader package and nfcpy.
@@ -110,7 +116,9 @@ def tap(  # noqa: PLR0913 - one parameter per option
 
 
 @bench.command()
-@click.option("--entries", default=50_000, show_default=True, type=click.IntRange(min=1_000), help="Signed entries.")
+@click.option(
+    "--entries", default=50_000, show_default=True, type=click.IntRange(min=1_000), help="Number of log entries."
+)
 @click.option(
     "--live",
     "upload_entries",
@@ -155,7 +163,11 @@ def settle(entries: int, upload_entries: int | None, address: str | None, venues
     help="Sales at full size.",
 )
 @click.option(
-    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
+    "--readers",
+    default=REFERENCE_READERS,
+    show_default=True,
+    type=click.IntRange(5, 500),
+    help="Number of bars and tills.",
 )
 @click.option(
     "--keep",
@@ -197,29 +209,29 @@ def _show_settle(result: dict[str, Any]) -> None:
     _show_ledger_rates(result)
     if postgres := result.get("postgresql"):
         share, disk = postgres["share_of_sqlite"], postgres["disk_bytes_per_entry"]
-        echo(f"On PostgreSQL, {share:.0%} of SQLite's rate and {disk} bytes on disk an entry:")
+        echo(f"On PostgreSQL, {share:.0%} of SQLite's rate and {disk} bytes on disk per entry:")
         _show_ledger_rates(postgres)
         echo(", ".join(f"{name} = {value!r}" for name, value in postgres["server"].items()))
     if venues := result.get("venues"):
-        echo(f"{venues['count']} venues at once: {venues['verified_entries_per_s']:,} entries/s booked and checked")
+        echo(f"{venues['count']} venues at once: {venues['verified_entries_per_s']:,} entries/s posted and verified")
 
 
 def _show_ledger_rates(rates: dict[str, Any]) -> None:
     last, cpu = rates["last_batch_entries_per_s"], rates["cpu_us_per_entry"]
-    echo(f"{rates['entries_per_s']:,} entries/s booked, {last:,} in the last batch; {cpu} us of CPU an entry")
-    echo(f"{rates['verified_entries_per_s']:,} entries/s until all signatures are checked too")
+    echo(f"{rates['entries_per_s']:,} entries/s posted, {last:,} in the last batch; {cpu} us of CPU per entry")
+    echo(f"{rates['verified_entries_per_s']:,} entries/s including signature verification")
 
 
 def _show_tap(result: dict[str, Any]) -> None:
     echo(f"{'milliseconds':<20}" + "".join(f"{name.replace('_', '.'):>9}" for name in result["total_ms"]))
-    rows = {"whole tap": result["total_ms"], "own": result["own_ms"], **result["stages"]}
+    rows = {"whole tap": result["total_ms"], "software": result["own_ms"], **result["stages"]}
     for name, values in rows.items():
         echo(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
     echo(f"{share:.1%} of {result['taps']:,} taps overlapped with replication, which ran at {rate:,} entries/s")
     if during := result["own_during_checkpoint_ms"]:
         count = result["taps_during_checkpoint"]
-        echo(f"{count:,} taps overlapped with a checkpoint: own p50 {during['p50']:.2f}, p99.9 {during['p99_9']:.2f}")
+        echo(f"{count:,} taps during a checkpoint: software p50 {during['p50']:.2f}, p99.9 {during['p99_9']:.2f}")
     echo(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
 
 
@@ -227,10 +239,10 @@ def _show_sync(result: dict[str, Any]) -> None:
     memory = result["peak_rss_mb"]
     echo(f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until all wristbands can be queried")
     limit = result["limit_entries_per_s"]
-    echo(f"{result['share_of_limit']:.0%} of decode, links and insert alone ({limit:,} entries/s)")
+    echo(f"{result['share_of_limit']:.0%} of the limit set by decoding, hash checks and inserts ({limit:,} entries/s)")
     bare, bare_share = result["bare_entries_per_s"], result["bare_share_of_limit"]
     echo(f"{bare:,} entries/s for a bare node without payment views, {bare_share:.0%} of the same limit")
     echo(f"every signature verified after {result['all_signatures_verified_s']} s")
-    echo(f"{result['wire_bytes_per_entry']} bytes on the wire and {result['disk_bytes_per_entry']} on disk an entry")
+    echo(f"{result['wire_bytes_per_entry']} bytes on the wire and {result['disk_bytes_per_entry']} on disk per entry")
     echo(f"peak memory: sender {memory['sender']} MB, receiver {memory['receiver']} MB")
     echo(f"{result['conflicts_found']} cloned wristbands among {result['cards']:,}, all found")

@@ -66,7 +66,7 @@ class CloneDemo:
         """Start four bars and a top-up station in two zones, top up the wristbands and make a few sales."""
         self.stage.act("1. Four bars sell in two disconnected zones, without a server")
         await self.start_readers()
-        self.stage.narrate("North: Till, Bar A and Bar B gossip their logs. South: Bar C and Bar D.")
+        self.stage.narrate("North: Till, Bar A and Bar B sync with each other. South: Bar C and Bar D.")
         for wristband in self.event.wristbands:
             await self.tap("Till", wristband.image, "topup", wristband.top_up_minor)
         topped_up = format_money(sum(wristband.top_up_minor for wristband in self.event.wristbands))
@@ -168,7 +168,7 @@ class CloneDemo:
         report = await trio.to_thread.run_sync(read_night, self.event.readers[bar].directory)
         if not any(backlog.zone == zone for backlog in report.backlogs):
             raise DemoFailed(f"{bar} does not report that the {zone} lacks the block")
-        self.stage.narrate(f"{bar} reports that the {zone} is not known to have the block yet.")
+        self.stage.narrate(f"{bar} blocks the wristband, and warns that the {zone} has not confirmed it.")
 
     async def _wait_until_synced(self, courier: ChildProcess, readers: tuple[str, ...], since: int) -> None:
         for name in readers:
@@ -237,7 +237,7 @@ class CloneDemo:
         mark = await gateway.send_line("resend")
         line = await gateway.expect(event("resent"), "it sent everything again", since=mark)
         self.observed.resent, self.observed.changed = line.fields["resent"], line.fields["changed"]
-        self.stage.narrate(f"It resends them, and {self.observed.changed} are posted again: settlement is idempotent.")
+        self.stage.narrate(f"It resends them, and {self.observed.changed} are posted twice: settlement is idempotent.")
         if self.proxy is not None:
             self.proxy.switch_to(
                 (await gateway.expect(event("phones"), "it is serving the page for phones")).fields["port"]

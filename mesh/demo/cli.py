@@ -44,7 +44,7 @@ from mesh.shell.system.output import Output
 def demo(
     seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, watch: bool, verbose: bool, as_json: bool
 ) -> None:
-    """Catch a cloned wristband offline, with real processes on loopback.
+    """Run a demo event on this machine, in which a cloned wristband is caught offline.
 
     Runs four bars, a courier, a gateway and a settlement service. Writes the double-spend proof to case.cbor and the
     root certificate that verifies it to venue.pem. The exit code is 0 only if every check passes.

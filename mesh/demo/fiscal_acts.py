@@ -69,7 +69,7 @@ class FiscalDemo:
 
     async def before_doors(self) -> None:
         """Set up the venue, the settlement service, a mock fiscal API and the agent that declares sales to it."""
-        self.stage.act("0. Before doors: a festival in France, where every sale must enter a fiscal journal")
+        self.stage.act("0. A festival in France, where every sale must enter a fiscal journal")
         self.stage.narrate("An agent sends each sale to a fiscal API. Here that is a strict mock: nothing is declared.")
         self.stage.narrate("The demo advances its processes' clocks, so the day takes a minute.")
         await set_up(self.event)
@@ -104,29 +104,29 @@ class FiscalDemo:
         await self._print(1, copy=1)
         self.stage.narrate(f"{PRINTING_BAR} refunds the crepe alone, and reprints the first receipt as a duplicate.")
         await self._sell_exempt(NEIGHBOUR, "order 2 Cup back")
-        self.stage.narrate(f"{NEIGHBOUR} takes the two cups back and pays out their deposit.")
+        self.stage.narrate(f"{NEIGHBOUR} refunds the deposit on the two returned cups.")
         await self._check_out(BURNT_BAR, "order 2 Cider, 1 Lemonade", "cash")
         for name in REGISTERS:
             await self._sell(name)
-        self.stage.narrate("The bars keep selling and replicate each other's signed sales.")
+        self.stage.narrate("The bars keep selling and back up each other's signed sales.")
 
     async def burn(self) -> None:
         """Destroy one register and its disk, after its neighbour has replicated its log."""
         await self._advance_clocks(5)
-        self.stage.act(f"3. Five hours later, the register of {BURNT_BAR} burns")
+        self.stage.act(f"3. Five hours later, a fire destroys the register of {BURNT_BAR}")
         await self._sell(BURNT_BAR)
         # One agent will declare the original, and its replacement this refund.
         await self._refund(BURNT_BAR, 2, "lemonade")
         await self._wait_until_replicated()
         await self.registers[BURNT_BAR].kill()
         shutil.rmtree(self.event.device_directory(BURNT_BAR))
-        self.stage.screen(BURNT_BAR, "burnt, with everything on it", "red")
+        self.stage.screen(BURNT_BAR, "destroyed, with all its data", "red")
         offline = self.sold(BURNT_BAR)[_SOLD_ONLINE:]
         self.undeclared, amount = len(offline), format_money(sum(minor for _, minor in offline))
         self.stage.narrate(
-            f"{self.undeclared} of its receipts, for {amount}, are not declared yet. {NEIGHBOUR} has a replica of each."
+            f"{self.undeclared} of its receipts, for {amount}, are not declared yet. {NEIGHBOUR} has a backup of each."
         )
-        self.stage.narrate("An unreplicated sale would be lost, both to the venue and to the tax office.")
+        self.stage.narrate("A sale that had not synced would be lost, both to the venue and to the tax office.")
 
     async def courier_comes(self) -> None:
         """Wait for the registers' deadline warnings, then send a courier to a gateway that is online."""
@@ -185,7 +185,7 @@ class FiscalDemo:
             self.reopened.add(name)
             await self._sell(name)
         await self._wait_until_declared()
-        self.stage.narrate("The registers learn that their sales are declared, clear their warnings and sell on.")
+        self.stage.narrate("The registers learn that their sales are declared, clear their warnings and keep selling.")
 
     # -- Helpers ---------------------------------------------------------------------------------------------------
 

@@ -175,11 +175,11 @@ def _panel_line(line: OutputLine) -> str | None:
         case "trouble":
             return str(fields["text"])
         case "declared":
-            backlog = f", {fields['waiting']} to go" if fields["waiting"] else ""
+            backlog = f", {fields['waiting']} waiting" if fields["waiting"] else ""
             document = "copy of receipt" if fields.get("copy") else "receipt"
             return f"{fields['register']}, {document} {fields['receipt']}: in the journal{backlog}"
         case "clock":
-            return f"it is {fields['now'].replace('T', ' ')[:16]} UTC"
+            return f"clock set to {fields['now'].replace('T', ' ')[:16]} UTC"
         case "walked":
             return f"in the {fields['zone']}, carrying {fields['entries']} entries"
         case _:

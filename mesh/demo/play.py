@@ -18,6 +18,7 @@ from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, 
 from mesh.demo.phone import open_proxy
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup
 from mesh.demo.stage import Stage, open_stage
+from mesh.views.wristbands.number import wristband_number
 
 _COLOURS = {"green": "green", "red": "red", "amber": "yellow", "conflict": "red"}
 PANELS = (*READERS, "Courier", "Gateway", "Settlement")
@@ -51,7 +52,7 @@ async def create_event(seed: int, stage: Stage) -> AsyncIterator[DemoEvent]:
     """Create the venue in a temporary directory, which is deleted after the block."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = plan_event(Path(scratch), seed)
-        stage.act("0. Before doors: the office creates the event")
+        stage.act("0. The office creates the event")
         await set_up(event)
         stage.narrate("Each device generates its own keys and receives a certificate.")
         yield event
@@ -94,14 +95,13 @@ def _reader_line(line: OutputLine) -> str | None:
     fields = line.fields
     match line.event:
         case "green":
-            return f"GREEN {fields['operation']} {format_money(fields['amount_minor'])}  {fields['ms']:.0f} ms"
+            operation = fields["operation"].replace("_", "-")
+            return f"GREEN {operation} {format_money(fields['amount_minor'])}  {fields['ms']:.0f} ms"
         case "red":
-            return f"RED {fields['reason']}: {fields['staff']}"
+            return f"RED {fields['staff']}"
         case "conflict":
-            taps = ", ".join(
-                f"{tap['reader']} #{tap['seq']} {format_money(tap['amount_minor'])}" for tap in fields["taps"]
-            )
-            return f"DOUBLE SPEND {fields['card'][:8]}: {taps}"
+            taps = ", ".join(f"{tap['reader']} {format_money(tap['amount_minor'])}" for tap in fields["taps"])
+            return f"DOUBLE SPEND {wristband_number(bytes.fromhex(fields['card']))}: {taps}"
         case "amber" if fields["notice"] != "armed":
             return f"... {fields['notice'].replace('_', ' ')}"
         case _:
@@ -115,13 +115,13 @@ def _other_line(line: OutputLine) -> str | None:
         case "carrying" | "walked":
             return f"in zone {fields['zone']}, carrying {fields['entries']} entries"
         case "in_step":
-            return f"in step with {fields['peer']} after {fields['ms']:.0f} ms"
+            return f"in sync with {fields['peer']}"
         case "forwarded":
-            return f"forwarded {fields['sent']}, {fields['stored']} of them new"
+            return f"forwarded {fields['sent']} entries, {fields['stored']} new"
         case "resent":
-            return f"resent {fields['resent']}, changed {fields['changed']}"
+            return f"resent {fields['resent']} entries, {fields['changed']} posted twice"
         case "batch":
-            return f"{fields['stored']} new entries, {fields['known']} known"
+            return f"{fields['stored']} new entries, {fields['known']} duplicates"
         case _:
             return None
 
@@ -152,8 +152,8 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
         "sending everything again changes nothing": observed.resent > 0
         and observed.changed == 0
         and (ledger["taps"], ledger["sales_minor"]) == (before["taps"], before["sales_minor"]),
-        "every node holds byte-identical money logs": all(replica.heads == replicas[0].heads for replica in replicas),
-        "every node has equal views": all(replica.accounts == replicas[0].accounts for replica in replicas),
+        "every device stores identical payment logs": all(replica.heads == replicas[0].heads for replica in replicas),
+        "every device has the same balances": all(replica.accounts == replicas[0].accounts for replica in replicas),
         "nothing was quarantined": not ledger["set_aside"] and not ledger["contested"],
     }
     checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
@@ -190,9 +190,9 @@ def last_line(figures: dict[str, Any]) -> str:
     settled = figures["settled"]["amount_minor"]
     equal = "=" if figures["greens_minor"] == settled else "IS NOT"
     return (
-        f"greens {format_money(figures['greens_minor'])} {equal} ledger {format_money(settled)}, resent "
-        f"{figures['resent']}, changed {figures['replayed_new']}, the clone cost "
-        f"{format_money(figures['clone_cost_minor'])}"
+        f"Approved sales {format_money(figures['greens_minor'])} {equal} ledger {format_money(settled)}. "
+        f"{figures['resent']} entries resent, {figures['replayed_new']} posted twice. "
+        f"The clone cost {format_money(figures['clone_cost_minor'])}."
     )
 
 

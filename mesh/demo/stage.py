@@ -123,7 +123,7 @@ class PanelStage:
         if self._code:
             return Group(Text.from_ansi(self._code), *list(self._story)[-2:])
         panels = [self._panel(device) for device in self.devices]
-        return Group(Columns(panels, width=_PANEL_COLUMNS), Panel(Group(*self._story), title="what happens"))
+        return Group(Columns(panels, width=_PANEL_COLUMNS), Panel(Group(*self._story), title="Story"))
 
     def _panel(self, device: str) -> Panel:
         recent = self._screens.get(device, deque())

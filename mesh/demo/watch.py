@@ -48,11 +48,11 @@ async def _play(seed: int, stage: Stage, output: Output) -> None:
         address = (await dashboard.expect(event("ready"), "it is ready")).fields["address"]
         output.emit("dashboard", None, address=address, directory=str(venue.gateway))
         stage.act(f"Open the dashboard: {address}")
-        stage.narrate(f"It shows what the gateway knows, as does: tapmesh night {venue.gateway}")
+        stage.narrate(f"For the same report as text, run: tapmesh night {venue.gateway}")
         for number in itertools.count(1):
             await _Round(demo, courier, north, output, number).play()
             children.discard_output()
-            stage.act(f"The story repeats until Ctrl-C. Dashboard: {address}")
+            stage.act(f"The demo repeats until Ctrl-C. Dashboard: {address}")
 
 
 async def _north_only_options(demo: CloneDemo) -> list[str]:
@@ -121,7 +121,7 @@ class _Round:
         self.demo.stage.narrate("Original and clone both paid: neither zone has the other's logs.")
 
     async def _walk(self, guest: Path) -> None:
-        self._begin("walk", "3. The courier walks south, out of the gateway's sight")
+        self._begin("walk", "3. The courier walks south, out of the gateway's range")
         await self.demo.walk_until_detected(self.courier, SOUTH, "Bar C")
         await self._sell(guest, "Bar B", "Bar D", "Bar A", "Bar C")
         await self._resolve_earlier_cases()

@@ -69,7 +69,7 @@ def outcome() -> SimulationResult:
 def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult) -> None:
     done = run(quick)
     assert (done.exit_code, done.stderr) == (0, "")
-    assert done.stdout.startswith(f"{quick}, seed 4: every check holds\n")
+    assert done.stdout.startswith(f"{quick}, seed 4: all checks passed\n")
     assert f"{outcome.paid} paid" in done.stdout
     assert outcome.trace_hash in done.stdout
 
@@ -111,7 +111,7 @@ def test_failure_prints_the_violation_and_a_replay_command(never: str) -> None:
 def test_failed_seeds_of_many_are_listed(never: str) -> None:
     done = run(never, "--seeds", "1-2", "--jobs", "1")
     assert done.exit_code == 1
-    assert "seeds 1 to 2: 2 did not hold" in done.stdout
+    assert "seeds 1 to 2: 2 failed" in done.stdout
     assert "failed: 1, 2" in done.stdout
 
 
@@ -176,7 +176,7 @@ def test_invalid_options_are_explained(arguments: tuple[str, ...], message: str)
 def test_there_is_nothing_to_shrink_where_every_check_holds(quick: str) -> None:
     done = run(quick, "--shrink")
     assert done.exit_code == 2
-    assert "every check holds" in done.stderr
+    assert "all checks pass" in done.stderr
 
 
 @pytest.mark.full
@@ -188,7 +188,7 @@ def test_command_is_installed_and_plays_a_packaged_scenario() -> None:
         check=True,
         cwd=TREE,
     )
-    assert done.stdout.startswith("two-zones, seed 2: every check holds")
+    assert done.stdout.startswith("two-zones, seed 2: all checks passed")
     assert read_packaged("two-zones").startswith("# ")
 
 
@@ -228,5 +228,5 @@ def test_failure_signatures_ignore_names_and_numbers(outcome: SimulationResult) 
 def test_shrunk_scenario_reports_whether_the_search_finished(outcome: SimulationResult) -> None:
     failed = SeedResult(4, replace(outcome, violations=(Violation(Invariant.IN_TIME, "never"),)))
     over = ShrinkResult(parse_scenario(QUICK), 30, ("no crash",), out_of_tries=False)
-    assert "no further reduction still fails" in format_shrunk(over, failed)
+    assert "every smaller scenario tried passes" in format_shrunk(over, failed)
     assert "--tries allows more" in format_shrunk(replace(over, out_of_tries=True), failed)

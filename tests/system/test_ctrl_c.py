@@ -22,7 +22,7 @@ def test_interrupted_demo_prints_only_aborted() -> None:
         command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True
     )
     assert playing.stdout is not None
-    next(line for line in playing.stdout if "Before doors" in line)
+    next(line for line in playing.stdout if "The office creates the event" in line)
     os.killpg(playing.pid, signal.SIGINT)
     assert playing.communicate(timeout=PATIENCE_S)[1].split() == ["Aborted!"]
 

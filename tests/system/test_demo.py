@@ -71,7 +71,7 @@ def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     lines = done.stdout.splitlines()
     assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
     assert "[Bar A]" not in done.stdout
-    assert "the north is not known to have the block" in done.stdout
+    assert "the north has not confirmed it" in done.stdout
     assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
 
 

@@ -121,7 +121,7 @@ def _run(
         first = next((result for result in results if not result.holds), None)
         if first is None:
             raise BadSimOptions(
-                f"every check holds in {source} with {_describe_seeds(results)}: there is nothing to shrink"
+                f"all checks pass in {source} with {_describe_seeds(results)}: there is nothing to shrink"
             )
         shrunk = _shrink_failure(scenario, first, tries)
     return SimReport(source, scenario, results, time.monotonic() - started, shrunk)

@@ -13,6 +13,7 @@ from mesh.testing.scenario import Scenario
 from mesh.testing.sweep import SeedResult, replay_command
 
 FORMAT: Final = "tapmesh-sim/1"
+_DECLINE_NAMES: Final = {"held": "blocked"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +82,7 @@ def _simulated_s(results: list[SeedResult]) -> float:
 
 def format_report(report: SimReport) -> Iterator[str]:
     for result in report.failed:
-        yield f"{report.source}, seed {result.seed}: not everything held"
+        yield f"{report.source}, seed {result.seed}: checks failed"
         yield from (f"  {message}" for message in result.sentences())
         yield f"  Replay it: {replay_command(report.source, result.seed)}"
         yield "  add --trace FILE to log all events, or --shrink to search for a smaller scenario that fails"
@@ -90,19 +91,19 @@ def format_report(report: SimReport) -> Iterator[str]:
         yield from _format_sweep(report)
     elif first.outcome is not None:
         if first.holds:
-            yield f"{report.source}, seed {first.seed}: every check holds"
+            yield f"{report.source}, seed {first.seed}: all checks passed"
         yield from _format_run(first.outcome, report.real_s)
 
 
 def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
     after_s = outcome.together_after_s
-    status = "never together after healing" if after_s is None else f"together {after_s:g} s after healing"
+    status = "never converged" if after_s is None else f"converged {after_s:g} s after the faults ended"
     yield f"  time        {outcome.simulated_s:g} s simulated in {real_s:.1f} s, {status}"
-    yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times for each device where it was new"
-    declined = _format_counts(outcome.declined)
-    yield f"  orders      {outcome.paid} paid; declined: {declined}; left open: {outcome.open_taps}"
-    yield f"  wristbands  {outcome.cards_copied} copied or put back, {outcome.conflicts} in conflict"
-    yield f"  went wrong  {_format_counts(outcome.fired)}"
+    yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times per receiving device"
+    declined = _format_counts({_DECLINE_NAMES.get(code, code): n for code, n in outcome.declined.items()})
+    yield f"  orders      {outcome.paid} paid; declined: {declined}; unfinished: {outcome.open_taps}"
+    yield f"  wristbands  {outcome.cards_copied} cloned or rolled back, {outcome.conflicts} with a double spend"
+    yield f"  faults      {_format_counts(outcome.fired)}"
     yield f"  trace       {outcome.trace_hash}, {outcome.events} events"
 
 
@@ -110,30 +111,32 @@ def _format_sweep(report: SimReport) -> Iterator[str]:
     results, failed = report.results, report.failed
     simulated_s = _simulated_s(results)
     outcomes = [result.outcome for result in results if result.outcome is not None]
-    verdict = "every check holds in all of them" if not failed else f"{len(failed)} did not hold"
+    verdict = "all checks passed" if not failed else f"{len(failed)} failed"
     yield f"{report.source}, seeds {results[0].seed} to {results[-1].seed}: {verdict}"
     speed = simulated_s / max(report.real_s, 0.001)
-    yield f"  {simulated_s:,.0f} s simulated in {report.real_s:.1f} s, {speed:,.0f} a second"
+    yield f"  {simulated_s:,.0f} s simulated in {report.real_s:.1f} s, {speed:,.0f} times real time"
     paid, entries = sum(result.paid for result in outcomes), sum(result.entries for result in outcomes)
     conflicts = sum(result.conflicts for result in outcomes)
-    yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands in conflict"
+    yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands with a double spend"
     if failed:
         yield f"  failed: {', '.join(str(result.seed) for result in failed)}"
 
 
 def _format_counts(counts: Mapping[str, int]) -> str:
-    return ", ".join(f"{name} {count}" for name, count in counts.items()) or "nothing"
+    return ", ".join(f"{name} {count}" for name, count in counts.items()) or "none"
 
 
 def format_shrunk(shrunk: ShrinkResult, failed: SeedResult) -> str:
     """Format a shrunk scenario as TOML, with comments that name the failure and the replay command."""
     end = (
-        "the run limit was reached; --tries allows more" if shrunk.out_of_tries else "no further reduction still fails"
+        "the run limit was reached; --tries allows more"
+        if shrunk.out_of_tries
+        else "every smaller scenario tried passes"
     )
     lines = [
-        f"Breaks {', '.join(sorted(failed.broken))} with seed {failed.seed}. Save this as smaller.toml and run",
+        f"Violates {', '.join(sorted(failed.broken))} with seed {failed.seed}. Save this as smaller.toml and run",
         f"    {replay_command('smaller.toml', failed.seed)}",
-        f"Found in {shrunk.tried} runs ({end}). Made smaller: {'; '.join(shrunk.applied) or 'nothing'}.",
+        f"Found in {shrunk.tried} runs ({end}). Reductions: {'; '.join(shrunk.applied) or 'none'}.",
     ]
     return "\n".join([*(f"# {line}" for line in lines), "", _toml(shrunk, failed.seed)])
 

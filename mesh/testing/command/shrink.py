@@ -101,17 +101,15 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
         yield Reduction("one phone", partial(_limit_phones, count=1))
     for zone in scenario.zones:
         yield Reduction(f"no zone {zone.name}", partial(_without_zone, name=zone.name))
-    yield Reduction("half of the time", _shorten)
-    yield Reduction("half of the people", _halve_people)
+    yield Reduction("half the duration", _shorten)
+    yield Reduction("half as many guests", _halve_people)
     yield from _noise_reductions()
     for zone in scenario.zones:
         for kind in ("readers", "tills", "gateways"):
-            yield Reduction(
-                f"one of the {kind} less in {zone.name}", partial(_remove_device, name=zone.name, kind=kind)
-            )
+            yield Reduction(f"fewer {kind} in {zone.name}", partial(_remove_device, name=zone.name, kind=kind))
     for name in faults:
         yield Reduction(f"{name} half as often", partial(_halve_fault, name=name))
-    yield Reduction("a tenth less time", partial(_shorten, factor=0.9))
+    yield Reduction("10% shorter", partial(_shorten, factor=0.9))
 
 
 def _noise_reductions() -> Iterator[Reduction]:
@@ -119,14 +117,14 @@ def _noise_reductions() -> Iterator[Reduction]:
     yield Reduction("no slow links", lambda current: replace(current, slow_links=0))
     default = Scenario("usual", ())
     yield Reduction(
-        "a good network", lambda current: replace(current, network=default.network, backbone=default.backbone)
+        "default network", lambda current: replace(current, network=default.network, backbone=default.backbone)
     )
-    yield Reduction("usual disks", lambda current: replace(current, disk=default.disk))
-    yield Reduction("cheap signatures", lambda current: replace(current, real_signatures=0.0))
+    yield Reduction("default disks", lambda current: replace(current, disk=default.disk))
+    yield Reduction("simulated signatures", lambda current: replace(current, real_signatures=0.0))
     for name in ("moves", "walks_away", "cancels"):
         yield Reduction(f"nobody {name.replace('_', ' ')}", partial(_disable_behaviour, name=name))
     yield Reduction(
-        "people hold again", lambda current: replace(current, people=replace(current.people, holds_again=1.0))
+        "guests always tap again", lambda current: replace(current, people=replace(current.people, holds_again=1.0))
     )
 
 
