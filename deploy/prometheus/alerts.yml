@@ -17,7 +17,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot do its job; its /readyz gives the reason"
+          summary: "{{ $labels.instance }} is not ready; its /readyz gives the reason"
       - alert: TapmeshMetricsStale
         expr: tapmesh_collector_success == 0
         for: 2m
@@ -52,7 +52,7 @@ groups:
       - record: venue_id:tapmesh_double_spends:max
         expr: max by (venue_id) (tapmesh_double_spends * on (job, instance) group_left (venue_id) tapmesh_info)
       - alert: TapmeshDoubleSpend
-        # A restart, or a device that is down, lowers the count for a while. Only a new maximum is news.
+        # A restart, or a device that is down, lowers the count for a while. Only a new maximum counts.
         expr: |
           max_over_time(venue_id:tapmesh_double_spends:max[30m]) > (
             max_over_time(venue_id:tapmesh_double_spends:max[6h] offset 30m)
@@ -80,7 +80,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is linked to no other device"
+          summary: "{{ $labels.instance }} is not connected to any other device"
       - alert: TapmeshReplicationLag
         expr: tapmesh_replication_lag_entries{direction="inbound"} > 2000
         for: 10m
@@ -92,7 +92,7 @@ groups:
         expr: tapmesh_unreplicated_age_seconds > 900 and on (job, instance) tapmesh_peers
         labels: {severity: warning}
         annotations:
-          summary: "Sales exist only on {{ $labels.instance }}"
+          summary: "Sales on {{ $labels.instance }} are not synced"
 
   - name: tapmesh-settlement
     rules:

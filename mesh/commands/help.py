@@ -8,7 +8,7 @@ import click
 
 COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
     "Getting started": {
-        "demo": "Catch a cloned wristband offline, with real processes.",
+        "demo": "Run a demo event in which a cloned wristband is caught offline.",
         "wristband": "Emulate an NFC wristband on this machine.",
         "completion": "Print the completion script for bash, zsh or fish.",
     },
@@ -27,10 +27,10 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "report": "Show a register's takings and Z reports.",
         "selftest": "Check a register's offline behaviour in a test event.",
     },
-    "Replication and settlement": {
-        "courier": "Carry logs between disconnected zones.",
-        "node": "Run a replica that sells nothing.",
-        "gateway": "Forward logs to the settlement service and to backends.",
+    "Sync and settlement": {
+        "courier": "Carry sales between zones that have no connection.",
+        "node": "Run a device that only stores and relays logs.",
+        "gateway": "Upload sales to the settlement service and to backends.",
         "settlement": "Run, inspect and back up the settlement ledger.",
         "fiscal": "Declare sales to the French fiscal API.",
     },
@@ -38,8 +38,8 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "join": "Enrol this device with a join code.",
         "device": "Enrol by file, show settings, recover a damaged store.",
         "doctor": "Check that this device is ready, and explain what is not.",
-        "status": "Show peers, replication progress and unreplicated sales.",
-        "night": "Show whether everything is in, and close the night.",
+        "status": "Show connections, sync progress and unsynced sales.",
+        "night": "Check that all sales are settled, and close the night.",
         "dashboard": "Serve a live web page of devices, money and problems.",
         "latency": "Show tap latency by reader and by stage.",
     },
@@ -105,7 +105,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",
         "tapmesh reader run --dir ./bar-a --screen",
-        "sale 6.50                                (type this, then present a wristband)",
+        "sale 6.50                                (type this, then tap a wristband)",
     ),
     "settlement": (
         "tapmesh settlement run --dir ./settlement --listen 0.0.0.0:7443",

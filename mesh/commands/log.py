@@ -112,7 +112,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
             echo(json.dumps(_verdict_fields(report)))
         _raise_for_findings(report)
     if not as_json:
-        echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and link is valid")
+        echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and hash link is valid")
 
 
 def _raise_if_damaged(inspector: StoreInspector) -> None:
@@ -136,10 +136,10 @@ def _trust_text(log_trust: LogTrust | None) -> str:
     if log_trust is None or not log_trust.revoked:
         return ""
     if log_trust.counted_to is not None:
-        return f", REVOKED, counts to {log_trust.counted_to}"
+        return f", REVOKED, valid up to entry {log_trust.counted_to}"
     if None in log_trust.cuts:
-        return ", REVOKED, nothing of it counts"
-    return ", REVOKED, nothing of it counts until its cutoff entry arrives"
+        return ", REVOKED, no valid entries"
+    return ", REVOKED, no valid entries until its cutoff entry arrives"
 
 
 def _log_fields(inspected: InspectedLog, untrusted_from: int | None) -> dict[str, DisplayValue]:
@@ -169,8 +169,8 @@ def _log_line(inspected: InspectedLog, untrusted_from: int | None) -> str:
     heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in inspected.branches if b.attached)
     notes = [
         f"{len(inspected.forks)} forks" if inspected.forks else "",
-        f"{inspected.detached_segments} islands" if inspected.detached_segments else "",
-        f"contested from {untrusted_from}" if untrusted_from is not None else "",
+        f"{inspected.detached_segments} detached segments" if inspected.detached_segments else "",
+        f"untrusted from entry {untrusted_from}" if untrusted_from is not None else "",
         f"{inspected.unverified} signatures to verify" if inspected.unverified else "verified",
     ]
     described = ", ".join(note for note in notes if note)
@@ -219,8 +219,8 @@ class CorruptFileFound(StorageError):
 def _finding_line(finding: StoreFinding) -> str:
     log = "" if finding.log_id is None else f", log {finding.log_id.hex()}"
     author = "" if finding.device is None else f" of {finding.device!r}"
-    seq = "" if finding.seq is None else f", seq {finding.seq}"
-    return f"WRONG: {finding.file}{log}{author}{seq}: {finding.text} (to blame: {finding.blame.value})"
+    seq = "" if finding.seq is None else f", entry {finding.seq}"
+    return f"INVALID: {finding.file}{log}{author}{seq}: {finding.text} (cause: {finding.blame.value})"
 
 
 def _finding_fields(finding: StoreFinding) -> dict[str, Json]:
@@ -260,5 +260,5 @@ def _raise_for_findings(report: VerificationReport) -> None:
         )
     raise InvalidEntriesFound(
         f"{summary}; the file is intact. Entries that break the rules are ignored or untrusted, and all others are "
-        "valid. Take the named devices out of service and ask their staff"
+        "valid. Take the named devices out of service"
     )

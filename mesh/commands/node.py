@@ -13,13 +13,13 @@ from mesh.shell.service.status_text import describe_night
 
 @click.group()
 def node() -> None:
-    """Run a replica that stores and relays logs but sells nothing."""
+    """Run a device that only stores and relays logs."""
 
 
 @node.command()
 @device_options
 def run(options: ProgramOptions) -> None:
-    """Replicate logs until stopped.
+    """Sync logs with other devices until stopped.
 
     Commands on standard input: status, quit.
     """
@@ -43,14 +43,14 @@ def emit_status(program: Program) -> None:
     device = program.device
     names = sorted(peer.name for peer in device.node.links.values())
     logs = len(device.node.frontier.logs)
-    linked = ", ".join(names) or "nobody"
+    connections = f"connected to {', '.join(names)}" if names else "no connection"
     revoked = sorted(device_name(device, serial) for serial in device.trust.revocations.serials())
     revoked_note = f"; revoked: {', '.join(revoked)}" if revoked else ""
     night = night_fields(device.night)
     notes = revoked_note + (f"; {describe_night(night)}" if night else "")
     program.emit(
         "status",
-        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, linked to {linked}{notes}",
+        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, {connections}{notes}",
         zone=device.node.zone,
         entries=device.entries_held,
         logs=logs,

@@ -26,7 +26,7 @@ EXIT_NOT_RUNNING: Final = 5
 @inspection_options(refresh="every second")
 @click.pass_context
 def status(context: click.Context, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
-    """Show a device's logs, peers, replication progress and unreplicated sales.
+    """Show a device's connections, sync progress and unsynced sales.
 
     Read-only. If the device is not running, its state is read from disk and peers are not shown.
 
@@ -57,7 +57,7 @@ def _require_unused(directory: Path) -> None:
     if process is not None:
         raise NoStatusResponse(
             f"process {process} has the device in {directory} open but does not respond: it is still starting, or "
-            "does not serve status requests. This does not indicate a problem with payments. Try again in a moment"
+            "does not serve status requests. Try again in a moment"
         )
 
 

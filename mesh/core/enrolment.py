@@ -94,7 +94,7 @@ def parse_request(data: bytes) -> EnrolmentRequest:
         case [int(version), str(name), bytes(link_key), bytes(log_key), bytes(link_proof), bytes(log_proof)]:
             pass
         case _:
-            raise BadRequest("a request must be [1, name, link_key, log_key, link_proof, log_proof]")
+            raise BadRequest("not an enrolment request: expected [1, name, link_key, log_key, link_proof, log_proof]")
     if version is True or version != REQUEST_VERSION:
         raise BadRequest(f"unsupported request version {version}: update this program")
     problem = check_device_name(name)
@@ -123,7 +123,9 @@ def parse_response(data: bytes, link_key: bytes, log_key: bytes) -> EnrolmentRes
         case [int(version), bytes(root_der), bytes(device_der), list(starter)]:
             pass
         case _:
-            raise BadEnrolmentResponse("a response must be [1, root certificate, device certificate, [batches]]")
+            raise BadEnrolmentResponse(
+                "not an enrolment response: expected [1, root certificate, device certificate, [batches]]"
+            )
     if version is True or version != RESPONSE_VERSION:
         raise BadEnrolmentResponse(f"unsupported enrolment response version {version}: update this program")
     batches = _parse_batches(starter)
@@ -146,7 +148,7 @@ def parse_bootstrap_bundle(data: bytes) -> tuple[bytes, ...]:
         case [int(version), list(starter)] if version is not True and version == RESPONSE_VERSION:
             return _parse_batches(starter)
         case _:
-            raise BadEnrolmentResponse("a starter file must be [1, [batches]]")
+            raise BadEnrolmentResponse("not a bootstrap bundle: expected [1, [batches]]")
 
 
 def _parse_batches(values: list[Value]) -> tuple[bytes, ...]:

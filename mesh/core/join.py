@@ -77,9 +77,9 @@ class JoinSheetLine:
 class JoinCodeStatus(Enum):
     """The state of a join code."""
 
-    OPEN = "not used yet"
+    OPEN = "unused"
     JOINED = "joined"
-    PAST = "past its time"
+    PAST = "expired"
     WITHDRAWN = "withdrawn"
 
 
@@ -188,7 +188,7 @@ def code_refusal(found: JoinSheetLine | None, issued: Iterable[DeviceCertificate
     A used code passes, so that its device can retry. :func:`request_refusal` stops any other device.
     """
     if found is None:
-        return "this code is not on any sheet, or a newer one replaced it. Print a new code"
+        return "this code is unknown, or a newer one replaced it. Print a new code"
     if code_status(found, issued, now_s) is JoinCodeStatus.PAST:
         return f"the code for {found.place.name!r} has expired. Print a new code"
     return None

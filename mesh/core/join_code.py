@@ -123,7 +123,7 @@ def welcome_venue(der: bytes) -> bytes:
         names = x509.load_der_x509_certificate(der).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         venue_id = bytes.fromhex(str(names[0].value)) if len(names) == 1 else b""
     except _LIBRARY_ERRORS as error:
-        raise BadWelcomeCertificate("the server's certificate is not an office's welcome certificate") from error
+        raise BadWelcomeCertificate("the server's certificate is not that of 'tapmesh venue welcome'") from error
     if len(venue_id) != hashlib.sha256().digest_size:
         raise BadWelcomeCertificate("the certificate contains no venue id")
     return venue_id

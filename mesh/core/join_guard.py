@@ -16,9 +16,9 @@ from mesh import limits
 class GuardAction(Enum):
     """The server's reaction to a wrong code."""
 
-    GO_ON = "go on"
-    SHUT_OUT = "this address is not listened to again"
-    CLOSE = "too many wrong codes in all"
+    GO_ON = "still accepting codes"
+    SHUT_OUT = "this address is now ignored"
+    CLOSE = "too many wrong codes, so joining is closed"
 
 
 @dataclass(slots=True)

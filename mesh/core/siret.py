@@ -54,7 +54,7 @@ def parse_vat_number(text: str) -> str:
     """
     number = _strip_separators(text).upper()
     if not re.fullmatch(r"FR[0-9A-Z]{2}[0-9]{9}", number):
-        raise BadBusinessNumber(f"a French VAT number is FR, a key of 2 characters and the SIREN, unlike {text!r}")
+        raise BadBusinessNumber(f"{text!r} is not a French VAT number: expected FR, 2 characters and the 9-digit SIREN")
     key, siren = number[2:4], number[4:]
     # Keys with letters are rare and follow another rule, so only their SIREN is checked.
     if not _passes_luhn(siren) or (key.isdecimal() and int(key) != (12 + 3 * int(siren)) % 97):
@@ -69,7 +69,7 @@ def _strip_separators(text: str) -> str:
 def _digits(text: str, name: str, length: int) -> str:
     digits = _strip_separators(text)
     if not re.fullmatch(f"[0-9]{{{length}}}", digits):
-        raise BadBusinessNumber(f"a {name} has {length} digits, unlike {text!r}")
+        raise BadBusinessNumber(f"{text!r} is not a valid {name}: expected {length} digits")
     return digits
 
 

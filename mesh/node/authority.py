@@ -116,7 +116,9 @@ class Authority:
         if member is None:
             raise LocalError(f"no member is named {name!r}; nothing was revoked")
         if host.certificate.serial == member.serial or host.certificate.serial in host.node.revocations:
-            raise LocalError(f"peers would not listen to {node.name}; nothing was revoked. Use another member's node")
+            raise LocalError(
+                f"{node.name} is or would be revoked itself; nothing was revoked. Use another member's node"
+            )
         if keep is None:
             logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]

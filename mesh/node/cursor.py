@@ -70,7 +70,7 @@ def _checksum(data: bytes) -> bytes:
 
 def _decode(saved: object) -> object:
     if not isinstance(saved, bytes | bytearray | memoryview):
-        raise TypeError(f"a saved cursor is bytes, not {type(saved).__name__}")
+        raise TypeError(f"a saved cursor must be bytes, not {type(saved).__name__}")
     saved = bytes(saved)
     data = saved[:-_CHECKSUM_BYTES]
     try:

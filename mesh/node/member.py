@@ -25,6 +25,7 @@ from mesh.replication import events
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.storage.own_logs import AppendResult, LogWriter
@@ -86,7 +87,7 @@ def _log_notice(notice: host_notices.HostNotice) -> None:
         case host_notices.PeerConnected(peer):
             _LOGGER.info("connected to %s", peer.name)
         case host_notices.PeerDisconnected(peer, reason):
-            _LOGGER.info("disconnected from %s: %s", peer.name, reason)
+            _LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
         case host_notices.OperatorNote(text):
             _LOGGER.warning("%s", text)
         case _:

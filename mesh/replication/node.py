@@ -53,6 +53,9 @@ from mesh.replication.session import Session
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
 TIMED_OUT: Final = "nothing heard for too long"
+ZONE_CHANGED: Final = "this device was carried to another zone"
+PEER_SAID: Final = "the peer said: "
+"""The prefix of a close reason that the peer sent."""
 
 
 class UnsolicitedBatch(PeerError):
@@ -139,7 +142,7 @@ class Node:
             case events.ZoneChanged(zone):
                 self.zone = zone
                 for link in list(self._links):
-                    self._drop(link, "this device was carried to another zone", effects, blame_peer=False)
+                    self._drop(link, ZONE_CHANGED, effects, blame_peer=False)
         if effects:
             if any(isinstance(effect, events.Revoked) for effect in effects):
                 self._drop_revoked(effects)
@@ -365,7 +368,7 @@ class Node:
                 self._durability.on_ack(link_id, message, link.peer)
             case messages.Bye(reason):
                 self._forget(link_id)
-                effects.append(events.Close(link_id, f"the peer said: {printable(reason)}", blame_peer=False))
+                effects.append(events.Close(link_id, PEER_SAID + printable(reason), blame_peer=False))
 
     def _on_want(self, link_id: int, link: PeerState, want: messages.Want, effects: list[Effect]) -> None:
         log = self.frontier.logs.get(want.log_id)

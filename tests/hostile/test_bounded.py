@@ -91,7 +91,7 @@ async def test_hello_recorded_on_another_link_opens_nothing_without_its_certific
         await stream.do_handshake()
         with suppress(trio.BrokenResourceError):
             await stream.send_all(recorded)
-        await at.wait_for_log("no link: TLS negotiation failed")
+        await at.wait_for_log("refused: TLS negotiation failed")
         assert {peer.name for peer in at.victim.node.links.values()} == {"neighbour"}
         await at.expect_unharmed()
 

@@ -131,7 +131,7 @@ async def test_newer_code_makes_the_lost_one_void(tmp_path: Path) -> None:
         opened = open_office(office.venue)
         place = opened.lines()[0].place
         (again,) = opened.invite([place], until_s=None, now_s=0.0, anew=True)
-        with pytest.raises(JoinRefused, match="not on any sheet"):
+        with pytest.raises(JoinRefused, match="this code is unknown"):
             await office.join(lost, tmp_path / "finder")
         assert isinstance(again.code, JoinCode)
         await office.join(again.code, tmp_path / "bar-a")

@@ -64,7 +64,7 @@ async def test_client_without_a_certificate_is_not_let_in(tmp_path: Path) -> Non
         stream = await at.tls(context)
         await stream.do_handshake()
         await at.wait_for_log("refused")
-        assert "no link: TLS negotiation failed (PEER_DID_NOT_RETURN_A_CERTIFICATE)" in at.remarks[-1]
+        assert "refused: TLS negotiation failed (PEER_DID_NOT_RETURN_A_CERTIFICATE)" in at.remarks[-1]
         await at.expect_unharmed()
 
 
@@ -96,7 +96,7 @@ _BEFORE_HELLO = {
     ),
     "hello of another venue": (hello(Venue("Last year")), "belongs to another venue"),
     "hello of a later version": (hello(Venue(), version=4), "speaks version 4 of the protocol, we speak 3"),
-    "hello from another zone": (hello(Venue(), zone="south"), "only from couriers and gateways"),
+    "hello from another zone": (hello(Venue(), zone="south"), "only couriers and gateways connect across zones"),
 }
 _AFTER_HELLO = {
     "frame over its bound": ((limits.FRAME_BYTES_MAX + 1).to_bytes(4, "big"), "at most 1048576"),

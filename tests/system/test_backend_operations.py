@@ -74,7 +74,7 @@ def test_each_tap_takes_effect_once_through_dead_letters_a_kill_and_a_failover(t
             refused = program.until("refused")["tap"]
             (letter,) = event.report("gateway dead-letters", bar.directory)
             assert letter["tap"] == refused and "no_voids" in letter["reason"]
-            wait_until(lambda: "1 to go, 1 refused" in event.run("status", bar.directory))
+            wait_until(lambda: "1 to upload, 1 refused" in event.run("status", bar.directory))
             warnings = json.loads(event.run("status", bar.directory, "--json"))["warnings"]
             assert "dead_letters" in [warning["code"] for warning in warnings]
         replica.fail_over()

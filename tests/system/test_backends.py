@@ -93,7 +93,7 @@ def test_backend_outage_is_reported_by_name_and_blocks_no_other(seller: Bar, tmp
             nobody.partition("?")[0]: (False, True),
             backend.address: (True, False),
         }
-        assert f"upstream: 0 to go, {backend.address}" in shown.stdout
+        assert f"Upstream: 0 to upload, {backend.address}" in shown.stdout
         # Asked from outside, while nothing runs: the next start tells everything again.
         early = run(GATEWAY, "resend", "--dir", seller.directory, "--since", "2999-01-01 04:00+02:00")
         assert early.returncode and "is in the future" in unwrap(early.stderr)

@@ -130,7 +130,7 @@ def test_an_order_whose_wristband_never_came_back_is_listed(bar: Reader, band: P
     left = stopped(bar)
     assert (left["readers"], left["unfinished"]) == (1, 1)
     assert (left["named"][0]["operation"], left["named"][0]["amount"]) == ("sale", "EUR 6.50")
-    assert "unfinished at Bar" in run(STATUS, bar.directory).stdout
+    assert "Unfinished at Bar" in run(STATUS, bar.directory).stdout
     again = bar.start()
     again.type("sale 1.00")
     bar.present(band)

@@ -88,7 +88,7 @@ def test_spare_says_that_it_is_behind_and_applies_the_offline_limits(
     assert behind["behind"] and behind["percent"] < 5 and behind["missing_entries"] > FAR_BEHIND_ENTRIES
     assert status_of(spare.directory)["catch_up"]["missing_entries"] > FAR_BEHIND_ENTRIES
     text = run_ok(STATUS, spare.directory)
-    assert "CATCHING UP [" in text and "nothing is known to exist" not in text
+    assert "CATCHING UP [" in text and "Up to date" not in text
     assert "far behind its peers" in unwrap(run(DOCTOR, "--dir", spare.directory, "--no-network").stdout)
 
     over_the_ceiling = sell(spare, "4")

@@ -197,7 +197,7 @@ def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, t
         with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:
             until_linked(program, "B")
             check = peers_check(bar.directory, port)
-            assert (check.severity, "earlier release" in check.found) == (Severity.REMARK, True)
+            assert (check.severity, "older version" in check.found) == (Severity.REMARK, True)
             assert status(program)["links"]
             assert not [line for line in program.seen if line["event"] == "parted"]
 

@@ -163,7 +163,7 @@ def test_withdrawn_code_is_listed_and_rejected(event: Path, tmp_path: Path) -> N
         assert "Bar A" not in ready["waiting"]
         done = run(JOIN, code, "--dir", tmp_path / "a", "--at", f"{LOOPBACK}:{ready['port']}")
     assert done.returncode == 3
-    assert "not on any sheet" in unwrap(done.stderr)
+    assert "this code is unknown" in unwrap(done.stderr)
     again = run(VENUE, "codes", "--venue", event, "--withdraw", "Bar A")
     assert again.returncode == 2
 
@@ -252,11 +252,11 @@ async def test_paper_of_a_retired_device_is_void_and_its_name_joins_again_with_a
         (old,) = office.invite("Bar A")
         first = await office.join(old, tmp_path / "bar-a")
         assert retire(office.venue, "Bar A")[1]
-        with pytest.raises(JoinRefused, match="not on any sheet, or a newer one replaced it"):
+        with pytest.raises(JoinRefused, match="this code is unknown, or a newer one replaced it"):
             await office.join(old, tmp_path / "finder")
         (new,) = office.invite("Bar A")
         assert not retire(office.venue, "Bar A")[1], "the open code stays good"
-        with pytest.raises(JoinRefused, match="not on any sheet"):
+        with pytest.raises(JoinRefused, match="this code is unknown"):
             await office.join(old, tmp_path / "finder")
         again = await office.join(new, tmp_path / "bar-a-again")
         assert again.certificate.name == first.certificate.name

@@ -129,7 +129,7 @@ def test_changed_byte_is_found_in_its_entry_and_the_file_is_blamed(tmp_path: Pat
     assert "is file corruption" in message
     text = run(LOG, "verify", path, "--root", _root(venue, tmp_path)).stdout.splitlines()
     assert len(text) == 1
-    assert f"seq {at}:" in text[0]
+    assert f"entry {at}:" in text[0]
 
 
 def test_entry_whose_bytes_are_gone_is_named_and_those_around_it_are_verified(tmp_path: Path) -> None:

@@ -46,7 +46,7 @@ def test_only_a_clock_before_the_release_is_remarked_upon() -> None:
     remark = clock_warning(0.0)
     assert remark is not None
     assert "1970" in remark
-    assert "prices by the hour do not apply" in remark
+    assert "time-based prices do not apply" in remark
     assert clock_warning((RELEASE_YEAR - 1970 + 1) * YEAR_S) is None
     assert clock_warning((2099 - 1970) * YEAR_S) is None
 

@@ -57,8 +57,8 @@ def test_reader_of_another_zone_is_refused_even_where_its_address_is_known(tmp_p
     with north.node("--no-mdns") as n:
         address = f"127.0.0.1:{n.until('ready')['port']}"
         with south.node("--no-mdns", "--peer", address, zone="south") as s:
-            text = until_note(n, "could not be established")
-            assert "only from couriers and gateways" in text
+            text = until_note(n, "cannot connect to")
+            assert "only couriers and gateways connect across zones" in text
             assert status(s)["entries"] == 0
 
 

@@ -55,7 +55,7 @@ def test_manual_runs_from_setup_to_closing(
     assert "Wristbands: 1. Taps: 2." in printed
     assert "COMPLETE: Night 1 is complete" in printed and "night-1.zip is valid" in printed
     assert "The ledger balances." in printed
-    assert "every signature, role and link is valid" in printed
+    assert "every signature, role and hash link is valid" in printed
 
 
 def test_manual_covers_every_machine_and_no_block_is_skipped() -> None:

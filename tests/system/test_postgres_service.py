@@ -169,7 +169,7 @@ def test_standby_takes_over_the_shop_and_the_stock(tmp_path, database_address):
         standby = stack.enter_context(start_settlement(copy, "--shop", "0"))
         shop, waiting = stock.Shop(standby.until("shop")), standby.until("standby")
         assert f"process {active.process.pid} " in waiting["reason"]
-        assert "running, but not active" in run(TAPMESH, "status", copy).stdout
+        assert "on standby" in run(TAPMESH, "status", copy).stdout
         for port in (shop.port, waiting["port"]):
             with socket.create_connection((HOST, port)) as connection:
                 assert connection.recv(1) == b""

@@ -96,7 +96,7 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         assert (parted["peer"], "revoked" in parted["reason"]) == ("bar A", True)
         while "was revoked" not in str(a.until("parted", "note")):
             pass
-        until_note(b, "link to bar A could not be established", "revoked")
+        until_note(b, "cannot connect to bar A", "revoked")
         assert "bar A" not in status(b)["links"]
         assert status(b)["revoked"] == ["bar A"]
 
@@ -128,7 +128,7 @@ def test_revocation_loaded_from_a_file_survives_loss_of_the_replica(tmp_path: Pa
         file.unlink()
     with night.b.node() as b, night.a.node() as a:
         b.until("revoked")
-        until_note(b, "link to bar A could not be established", "revoked")
+        until_note(b, "cannot connect to bar A", "revoked")
         assert (status(a)["links"], status(b)["links"]) == ([], [])
     listed = [json.loads(line) for line in run(LOG, "ls", "--dir", night.b.directory, "--json").stdout.splitlines()]
     assert [log["revoked"] for log in listed if log["device"] == "bar B"] == [False]
@@ -145,7 +145,7 @@ def test_device_reports_its_own_revocation(tmp_path: Path) -> None:
         stop([a])
     looked_at = run(DOCTOR, "--dir", night.a.directory, "--json")
     assert looked_at.returncode != 0
-    assert "was revoked by the venue's authority" in looked_at.stdout
+    assert "was revoked by the office" in looked_at.stdout
     listed = [json.loads(line) for line in run(LOG, "ls", "--dir", night.a.directory, "--json").stdout.splitlines()]
     assert [(log["revoked"], log["counted_to"]) for log in listed if log["device"] == "bar A"] == [(True, None)]
 

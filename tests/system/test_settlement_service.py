@@ -23,7 +23,7 @@ def status(world, exit_code, *options):
 @pytest.mark.full
 @pytest.mark.parametrize("killed", [False, True])
 async def test_status_shows_the_ledger_of_a_running_and_a_stopped_service(world, killed):
-    assert "ledger: none here" in status(world, 5)
+    assert "Ledger: none yet" in status(world, 5)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
             await client.post_runs(batches_of(night(world.venue)))

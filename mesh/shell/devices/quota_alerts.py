@@ -26,7 +26,7 @@ def quota_alerts(quotas: Quotas, revoked: Container[int], own_serial: int | None
         if is_essential and QUOTA_WARN_SHARE <= usage.share <= 1:
             text = f"{usage.device.name} has used {int(100 * usage.share)}% of its quota ({usage.figures()})"
             if usage.lane is Lane.MONEY:
-                text += f". It takes no new orders from {QUOTA_STOP_SHARE:.0%}; completed sales are safe"
+                text += f". It stops taking orders at {QUOTA_STOP_SHARE:.0%}; completed sales are safe"
             alerts.append(Alert("quota", text, RENEW_QUOTA_ADVICE, blocking))
         elif usage.is_limited:
             alerts.append(Alert("quota", usage.problem(), usage.advice(), blocking))

@@ -28,6 +28,7 @@ from mesh.shell.service.notice_text import roles, roles_text
 from mesh.shell.service.program import clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.service.status_text import format_count, format_duration
 from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
 from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
@@ -43,6 +44,7 @@ FSYNC_MS_MAX: Final = 75.0
 """With a slower disk the median tap cannot stay under 200 ms."""
 BEHIND_S_MAX: Final = 120.0
 _STATUS_TIMEOUT_S: Final = 10.0
+_NAMES_SHOWN: Final = 8
 _FSYNC_TRIES: Final = 32
 _FSYNC_BYTES: Final = 4096
 _OFFLINE_ROLES: Final = (Role.READER, Role.TILL)
@@ -63,10 +65,7 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
         )
         checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": identity.root.venue_id.hex()})]
         if isinstance(device.stored, StoreSummary) and certificate.serial in device.stored.revocations:
-            message = (
-                f"{certificate.name} was revoked by the venue's authority: peers refuse it, and its new sales are "
-                f"invalid"
-            )
+            message = f"{certificate.name} was revoked by the office: peers refuse it, and its new sales are invalid"
             todo = "hand it to the venue's office; a replacement needs new keys and another name"
             checks.append(Diagnosis("trust", Severity.BAD, message, todo))
         if mode & 0o022:
@@ -75,8 +74,8 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
             checks.append(Diagnosis("permissions", Severity.BAD, message, todo))
         return checks
     if (directory / REQUEST_FILE).exists() and not (directory / CERTIFICATE_FILE).exists():
-        text = "this device has keys but no certificate yet"
-        todo = f"run 'tapmesh join CODE --dir {directory}', or have the authority sign {directory / REQUEST_FILE}"
+        text = "this device is not enrolled: it has keys but no certificate yet"
+        todo = f"run 'tapmesh join CODE --dir {directory}', or have the office sign {directory / REQUEST_FILE}"
         return [Diagnosis("identity", Severity.BAD, text, todo)]
     if not directory.exists():
         return [
@@ -96,7 +95,7 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
     if not device.has_role(*Role) or device.has_role(Role.SETTLEMENT):
-        return [Diagnosis("settings", Severity.GOOD, f"{len(settings.values)} settings", facts=facts)]
+        return [Diagnosis("settings", Severity.GOOD, format_count(len(settings.values), "setting"), facts=facts)]
     choice = f'set zone = "NAME" in {device.directory / SETTINGS_FILE}; available zones: {", ".join(zones)}'
     if zone is None and len(zones) > 1:
         return [Diagnosis("settings", Severity.BAD, "no zone is configured for this device", choice, facts)]
@@ -126,7 +125,7 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         except StorageError as error:
             checks.append(from_error(name, error))
         else:
-            text = f"{entries} entries, {size / 1000000.0:.1f} MB, intact"
+            text = f"{entries:,} log entries, {size / 1000000.0:.1f} MB, intact"
             checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
     return checks
 
@@ -147,13 +146,14 @@ def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
         todo = "sync with another device, or run 'tapmesh device load STARTER' with a file from 'tapmesh venue starter'"
         return [Diagnosis("venue", Severity.BAD if sells else Severity.REMARK, text, todo, facts)]
     cap = document.currency.format(document.per_tap_cap_minor)
-    text = f"{document.name}: at most {cap} per tap, zones {', '.join(document.zones)}; {len(known)} devices known"
+    zones = ", ".join(document.zones)
+    text = f"{document.name}: at most {cap} per tap, zones {zones}; {format_count(len(known), 'device')} known"
     if device.identity.certificate.serial not in {certificate.serial for certificate in known}:
         todo = (
             "sync with another device, or run 'tapmesh device load STARTER' with a new file from 'tapmesh venue "
             "starter'"
         )
-        message = f"{text}. Its data is older than its own enrolment"
+        message = f"{text}. This configuration predates this device's enrolment"
         return [Diagnosis("venue", Severity.REMARK, message, todo, facts)]
     return [Diagnosis("venue", Severity.GOOD, text, facts=facts)]
 
@@ -164,7 +164,8 @@ def check_peers_seen(device: ExaminedDevice) -> list[Diagnosis]:
     if isinstance(stored, TapmeshError):
         return []
     names = sorted(stored.authors)
-    text = f"logs of {len(names)} other devices are stored here{': ' if names else ''}{', '.join(names[:8])}"
+    listed = ", ".join(names[:_NAMES_SHOWN]) + (", …" if names[_NAMES_SHOWN:] else "")
+    text = f"has data from {format_count(len(names), 'other device')}: {listed}" if names else "none yet"
     return [Diagnosis("peers seen", Severity.GOOD, text, facts={"names": names})]
 
 
@@ -172,7 +173,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     """Check the wall clock. Never BAD, because a device can sell with a wrong one."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
     facts = {"unix_s": device.now_s}
-    todo = "set the clock (timedatectl set-time): receipts and prices by the hour follow it"
+    todo = "set the clock (timedatectl set-time): receipts and time-based prices depend on it"
     warning = clock_warning(device.now_s)
     if warning is not None:
         return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]
@@ -180,7 +181,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     newest = stored.newest if isinstance(stored, StoreSummary) else None
     behind_s = 0.0 if newest is None else newest.time_ms / 1000 - device.now_s
     if newest is not None and behind_s > BEHIND_S_MAX:
-        text = f"{shown}; {newest.device!r} wrote an entry timestamped {_format_duration(behind_s)} later"
+        text = f"{shown}; {newest.device!r} wrote an entry timestamped {format_duration(round(behind_s))} later"
         message = "one of the two clocks is wrong: " + todo
         return [Diagnosis("clock", Severity.REMARK, text, message, {**facts, "behind_s": round(behind_s)})]
     return [Diagnosis("clock", Severity.GOOD, shown, facts=facts)]
@@ -199,12 +200,12 @@ def check_disk(device: ExaminedDevice) -> list[Diagnosis]:
         return [*checks, Diagnosis("disk", Severity.BAD, message, "check the disk and its permissions", storage=True)]
     median, worst = statistics.median(times_ms), max(times_ms)
     facts = {"fsync_ms_median": round(median, 2), "fsync_ms_max": round(worst, 2), "tries": len(times_ms)}
-    text = f"an fsync of {_FSYNC_BYTES} bytes takes {median:.1f} ms (median of {len(times_ms)}; worst {worst:.1f} ms)"
+    text = f"a write takes {median:.1f} ms (median of {len(times_ms)} fsyncs; slowest {worst:.1f} ms)"
     severity = Severity.GOOD if median <= FSYNC_MS_GOOD else Severity.REMARK if median <= FSYNC_MS_MAX else Severity.BAD
     todo = (
         None
         if severity is Severity.GOOD
-        else "every tap needs two fsyncs: use a faster SD card or disk, or stop other writers"
+        else "this slows every tap: use a faster SD card or disk, or stop other programs that write to it"
     )
     return [*checks, Diagnosis("disk", severity, text, todo, facts, storage=severity is Severity.BAD)]
 
@@ -265,7 +266,7 @@ def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
 def check_running(device: ExaminedDevice) -> list[Diagnosis]:
     """Report the process that has the device open, and its warnings."""
     process = device.running
-    text = "no process is using this device" if process is None else f"process {process} is using this device"
+    text = "no, it is stopped" if process is None else f"yes, as process {process}"
     check = Diagnosis("running", Severity.GOOD, text, facts={"process": process})
     return [check] if process is None else [check, *_program_warnings(device.directory)]
 
@@ -287,9 +288,3 @@ def _program_warnings(directory: Path) -> list[Diagnosis]:
         )
         for warning in warnings
     ]
-
-
-def _format_duration(seconds: float) -> str:
-    hours, rest = divmod(round(seconds), 3600)
-    days, hours = divmod(hours, 24)
-    return f"{days} days {hours} h" if days else f"{hours} h {rest // 60} min" if hours else f"{rest // 60} min"

@@ -38,6 +38,7 @@ from mesh.shell.net.mdns import (
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict
 from mesh.shell.service.status_socket import connect_status
+from mesh.shell.service.status_text import format_count
 from mesh.shell.system.output import Json
 
 PROBE_TYPE: Final = "_tapmesh-probe._tcp.local."
@@ -78,7 +79,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     if not isinstance(identity, Identity) or isinstance(settings, LocalError):
         return []
     if settings.is_off("network"):
-        return [Diagnosis("network", Severity.GOOD, "none: this device is configured to sell without one")]
+        return [Diagnosis("network", Severity.GOOD, "switched off in this device's settings")]
     wanted, peers = settings.text("interface"), settings.addresses("peer")
     interfaces = None if wanted is None else [wanted]
     local_addresses = own_addresses(interfaces)
@@ -95,7 +96,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     except MDNS_ERRORS as error:
         survey, problem = None, str(error)
     if survey is None:
-        todo = "plug in the cable or join the bar's Wi-Fi; until then, sales continue but are not replicated"
+        todo = "plug in the cable or join the bar's Wi-Fi; until then, sales continue but are not synced"
         return [Diagnosis("network", Severity.BAD, f"no network available for discovery ({problem})", todo)]
     checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
     duplicates = [address for address, result in survey.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
@@ -140,7 +141,7 @@ def _check_addresses(local_addresses: Sequence[OwnAddress]) -> Diagnosis:
 def _check_multicast(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     facts: dict[str, Json] = {"hears_itself": survey.hears_itself, "heard": len(survey.discovered)}
     if survey.hears_itself:
-        return Diagnosis("multicast", Severity.GOOD, "this device receives its own announcement", facts=facts)
+        return Diagnosis("multicast", Severity.GOOD, "works: this device receives its own announcement", facts=facts)
     text = "this device does not receive its own announcement: multicast (UDP port 5353) is blocked on this machine"
     if any(result.is_usable for address, result in survey.probes.items() if address in peers):
         message = f"{text}; the configured peers are still reachable"
@@ -179,7 +180,7 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     remedies = "; ".join(dict.fromkeys(_REMEDIES[probe.verdict] for probe in results.values() if not probe.is_usable))
     if not reached:
         return Diagnosis("peers", Severity.BAD, "; ".join(findings), remedies, facts)
-    text = f"{len(survey.discovered)} devices of this venue discovered; reached: {', '.join(reached)}"
+    text = f"{format_count(len(survey.discovered), 'device')} of this venue discovered; reached: {', '.join(reached)}"
     severity = Severity.REMARK if findings else Severity.GOOD
     return Diagnosis("peers", severity, "; ".join([text, *findings]), remedies or None, facts)
 

@@ -31,7 +31,7 @@ def duplicate_alert(name: str, evidence: str, *, is_own: bool) -> Alert:
     return Alert(
         "duplicate",
         f"two machines run with the same identity, {name} ({evidence}): its SD card or directory was probably copied. "
-        f"They do not link with each other, so a cloned wristband may pay at both",
+        f"They do not sync with each other, so a cloned wristband may pay at both",
         "stop selling on one of them, keep it running until its sales have settled, then enrol it as a new device",
         blocking=is_own,
     )

@@ -28,6 +28,7 @@ _TIMER_SLACK_S: Final = 0.2
 """The stall timer may be early by this much, so that a busy link does not move it for every read."""
 WENT_AWAY: Final = "the peer went away"
 CONNECTION_LOST: Final = "the connection was lost"
+TOO_SLOW: Final = "the peer is too slow: it will compare again"
 
 
 @dataclass(slots=True)
@@ -67,7 +68,7 @@ class Link:
 
     def _on_queued(self) -> None:
         if self.outbox.is_full:
-            self.close("the peer is too slow: it will compare again")
+            self.close(TOO_SLOW)
             self.scope.cancel()
         self._wake.set()
 

@@ -25,6 +25,7 @@ from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery
+from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_link_local, listen_ipv6
 from mesh.shell.net.link import GOODBYE_S, Link
@@ -150,7 +151,7 @@ class Network:
             for number in list(self.links):
                 del self.links[number]
                 self._policy.on_closed(number, "", trio.current_time())
-                self.device.link_ended(number, "this program ends")
+                self.device.link_ended(number, "this device is shutting down")
 
     async def move(self, zone: str) -> None:
         """Switch zones: close all links, listen again and announce the new zone.
@@ -236,7 +237,7 @@ class Network:
     def _on_link_ended(self, link: Link) -> None:
         if self.links.pop(link.number, None) is None:
             return
-        reason = link.closing or "this end was stopped"
+        reason = link.closing or "this device closed the connection"
         closed = self._policy.on_closed(link.number, reason, trio.current_time())
         was_established = self.device.link_ended(link.number, reason, has_failed=link.has_failed)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
@@ -246,7 +247,7 @@ class Network:
             and ENOUGH_LINKS not in reason
             and NEWER_LINK not in reason
         ):
-            self.report(f"a link to {link.peer.name} could not be established: {reason}")
+            self.report(f"cannot connect to {link.peer.name}: {describe_close_reason(reason)}")
         self._notify_peer_manager(closed)
         if not self.links:
             self._no_links.set()
@@ -338,7 +339,7 @@ class Network:
                     case discovery.NoNetwork(reason):
                         self.report(reason)
                     case discovery.TooManyNames(name):
-                        self.report(f"too many devices are announced; {name} is ignored")
+                        self.report(f"too many devices were discovered on this network; ignoring {name}")
 
     async def _check_own_name(
         self, transport: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]

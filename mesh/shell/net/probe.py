@@ -178,7 +178,7 @@ class Prober:
                     connection.send(Bye(_FINISHED))
             return result
         if not knows_probes and self.may_be_linked(peer):
-            detail = f"{peer.name} runs an earlier release: only the handshake was tested, to keep the running link up"
+            detail = f"{peer.name} runs an older version: only the handshake was tested, to keep it connected"
             return ProbeResult(ProbeVerdict.PARTIAL, detail)
         try:
             return self._exchange(connection, peer)
@@ -189,16 +189,16 @@ class Prober:
                 return ProbeResult(
                     ProbeVerdict.PARTIAL, f"{peer.name} is at its connection limit: only the handshake was tested"
                 )
-            return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} ended the link: {error}")
+            return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} closed the connection: {error}")
 
     def _check_certificate(self, peer: DeviceCertificate) -> ProbeResult | None:
         if peer.serial == self.identity.certificate.serial:
-            return ProbeResult(ProbeVerdict.OWN_IDENTITY, "it has this device's own identity")
+            return ProbeResult(ProbeVerdict.OWN_IDENTITY, "it has the same identity as this device")
         if peer.serial in self.revoked:
             return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} was revoked")
         if peer.roles == {Role.SETTLEMENT}:
             return ProbeResult(
-                ProbeVerdict.OTHER_PROGRAM, f"{peer.name} is a settlement service: an upstream, not a peer"
+                ProbeVerdict.OTHER_PROGRAM, f"{peer.name} is a settlement service: set it as `upstream`, not as `peer`"
             )
         return None
 
@@ -223,4 +223,4 @@ class Prober:
             for _ in range(_WANTS_PER_ROUND):
                 next(responses)
         connection.send(Bye(_FINISHED))
-        return ProbeResult(ProbeVerdict.OK, f"{peer.name} completed the handshake and a full-size exchange")
+        return ProbeResult(ProbeVerdict.OK, f"{peer.name} passed the connection test")

@@ -66,7 +66,7 @@ async def handshake(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot
     try:
         await stream.do_handshake()
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(f"no link: {_describe_failure(error)}") from error
+        raise HandshakeRefused(_describe_failure(error)) from error
     return peer_certificate(stream, root)
 
 
@@ -84,10 +84,10 @@ async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | Non
         await stream.send_all(own)
         while len(received) < INSTANCE_BYTES:
             if not (data := await stream.receive_some(INSTANCE_BYTES - len(received))):
-                raise HandshakeRefused("no link: the connection was closed during the handshake")
+                raise HandshakeRefused("the connection was closed during the handshake")
             received += data
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(f"no link: {_describe_failure(error)}") from error
+        raise HandshakeRefused(_describe_failure(error)) from error
     return received
 
 

@@ -80,6 +80,6 @@ def verify_bootstrap(bundle: Iterable[bytes], root: VenueRoot) -> list[BatchImpo
         if log_id not in genesis_by_log:
             raise BadBootstrapBundle("a bootstrap bundle must contain each log from its beginning")
         if first_bad_signature(batch, genesis_by_log[log_id].certificate.log_key) is not None:
-            raise BadSignature("an entry of the bootstrap bundle has a bad signature: ask the authority for a new file")
+            raise BadSignature("an entry of the bootstrap bundle has a bad signature: ask the office for a new file")
         batches.append(BatchImported(genesis_by_log[log_id], batch))
     return batches

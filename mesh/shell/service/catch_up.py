@@ -31,10 +31,10 @@ def backlog_alert(backlog: Backlog, *, sells: bool) -> Alert:
     effect = (
         "It sells within the offline limits, but may not recognise a copied wristband yet"
         if sells
-        else "What it reports and passes on is incomplete"
+        else "Its reports are incomplete until it has caught up"
     )
     todo = (
-        "Nothing is arriving: check this device's network, or bring a courier"
+        "Nothing is arriving: check this device's network, or send a courier"
         if backlog.is_stalled
         else "Leave it running and connected"
     )
@@ -42,7 +42,7 @@ def backlog_alert(backlog: Backlog, *, sells: bool) -> Alert:
 
 
 def _progress(backlog: Backlog) -> str:
-    return f"{backlog.percent}% caught up, {backlog.missing_entries:,} entries to go"
+    return f"{backlog.percent}% caught up, {backlog.missing_entries:,} log entries remaining"
 
 
 class CatchUpReporter:
@@ -64,11 +64,11 @@ class CatchUpReporter:
     def _emit(self, previous: Backlog | None, backlog: Backlog | None) -> None:
         if backlog is None:
             # Not "up to date": a few entries may remain, or the peer that advertised them may be gone for good.
-            self._output.emit("catch_up", "no longer known to be far behind", behind=False)
+            self._output.emit("catch_up", "no longer catching up", behind=False)
             return
         text = None
         if _step(backlog, TEXT_STEP_PERCENT) != _step(previous, TEXT_STEP_PERCENT):
-            waiting = ", waiting for a peer" if backlog.is_stalled else ""
+            waiting = ", waiting for a connection" if backlog.is_stalled else ""
             selling = ". Sales continue within the offline limits" if self._device.certificate.roles & SELLING else ""
             text = f"CATCHING UP: {_progress(backlog)}{waiting}{selling}"
         self._output.emit("catch_up", text, behind=True, **backlog_fields(backlog))

@@ -21,7 +21,7 @@ DOUBLE_SPENDS: Final = Metric(
     "tapmesh_double_spends", "Wristbands with a proven double spend, including resolved cases."
 )
 WARNINGS: Final = Metric("tapmesh_warnings", "Warnings that 'tapmesh status' shows now, by their code.", ("code",))
-PEERS: Final = Metric("tapmesh_peers", "Devices linked to this one. Absent if the network is switched off.")
+PEERS: Final = Metric("tapmesh_peers", "Devices connected to this one. Absent if the network is switched off.")
 REPLICATION_LAG: Final = Metric(
     "tapmesh_replication_lag_entries",
     "Entries that this device is known to lack (inbound), or that its furthest peer may lack (outbound).",

@@ -9,6 +9,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.shell.devices import notices
 from mesh.shell.devices.device import Device
+from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.views.wristbands.number import wristband_number
@@ -30,25 +31,26 @@ def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) ->
         case notices.ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
             text = (
-                f"FORK in a log of {author}: from entry {from_seq} on it is untrusted until the office decides. Its "
-                f"sales are kept and the bar is paid; take that device out of service (log {log_id.hex()})"
+                f"FORK in a log of {author}: take that device out of service, as it may have been copied. Its sales "
+                f"are kept and the bar is paid. Entries from {from_seq} on are untrusted until the office decides "
+                f"(log {log_id.hex()})"
             )
             output.emit("fork", text, log=log_id.hex(), device=author, from_seq=from_seq)
         case notices.RevocationReceived():
             _emit_revocation(notice, device, output)
         case notices.DownloadPlanned(log_id, entries, size):
-            text = f"receiving {entries} entries of {author_name(device, log_id)} ({size / 1e6:.1f} MB)"
+            text = f"receiving {entries:,} log entries written by {author_name(device, log_id)} ({size / 1e6:.1f} MB)"
             shown = text if entries >= DOWNLOAD_SHOWN_ENTRIES_MIN else None
             output.emit("plan", shown, log=log_id.hex(), entries=entries, bytes=size)
         case notices.PeerConnected(peer):
-            text = f"linked to {peer.name} ({roles_text(peer)})"
+            text = f"connected to {peer.name} ({roles_text(peer)})"
             output.emit("met", text, peer=peer.name, roles=roles(peer))
         case notices.PeerDisconnected(peer, reason):
-            output.emit("parted", f"link to {peer.name} ended: {reason}", peer=peer.name, reason=reason)
+            text = f"disconnected from {peer.name}: {describe_close_reason(reason)}"
+            output.emit("parted", text, peer=peer.name, reason=reason)
         case notices.PeerInSync(peer, seconds):
-            milliseconds = round(seconds * 1000, 1)
-            text = f"in step with {peer.name} after {milliseconds:.0f} ms: both store {device.entries_held} entries"
-            output.emit("in_step", text, peer=peer.name, ms=milliseconds, entries=device.entries_held)
+            text = f"in sync with {peer.name} ({device.entries_held:,} log entries)"
+            output.emit("in_step", text, peer=peer.name, ms=round(seconds * 1000, 1), entries=device.entries_held)
         case notices.OperatorNote(text):
             output.emit("note", text, text=text)
 
@@ -70,11 +72,9 @@ def _emit_revocation(notice: notices.RevocationReceived, device: Device, output:
     name, own = device_name(device, statement.serial), statement.serial == device.certificate.serial
     cutoff = ", ".join(f"log {log_id.hex()} to entry {position.seq}" for log_id, position in statement.cut.items())
     subject = f"THIS DEVICE, {name}," if own else name
-    caveat = (
-        ". The authority signed two different statements with that number: only entries within both cutoffs are valid"
-    )
+    caveat = ". The office signed two revocations with that number: only entries within both cutoffs are valid"
     text = (
-        f"REVOKED: {subject} is no longer trusted, by statement {statement.number} of the venue's authority. Entries "
+        f"REVOKED: {subject} is no longer trusted (the office's revocation {statement.number}). Entries "
         f"that stay valid: {cutoff or 'none'}. Its other sales are kept and the bar is "
         f"paid{caveat if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
     )
@@ -98,10 +98,10 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
     # Use the proof rather than the view, so that everything shown is independently verifiable.
     taps = verify_proof(notice.case, device.root).taps
     places = " and ".join(_describe_tap(tap, amount) for tap in taps)
+    number = wristband_number(notice.conflict.card)
     text = (
-        f"DOUBLE SPEND of wristband {notice.conflict.card.hex()}: {risk.describe(amount)}. One record was spent at "
-        f"{places}. The wristband is now blocked here; both bars are paid. "
-        f"See 'tapmesh cases show {wristband_number(notice.conflict.card)}'"
+        f"DOUBLE SPEND of wristband {number}: {risk.describe(amount)}. The wristband is now blocked here, and both "
+        f"bars are paid. See 'tapmesh cases show {number}'. The same balance was used at {places}"
     )
     output.emit(
         "conflict",

@@ -163,7 +163,7 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--heartbeats/--no-heartbeats",
             default=True,
-            help="Log periodic signs of life, so that 'tapmesh night' can tell idle from dead [default: yes].",
+            help="Send heartbeats, so that 'tapmesh night' can tell idle from switched off [default: yes].",
         ),
         metrics_option(),
         click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),
@@ -380,13 +380,13 @@ def clock_warning(unix_s: float) -> str | None:
     """Return a warning if this time is certainly wrong.
 
     >>> clock_warning(0.0)
-    "this device's clock shows the year 1970: until it is set, timestamps are wrong and prices by the hour do not apply"
+    "this device's clock shows the year 1970: until it is set, timestamps are wrong and time-based prices do not apply"
     """
     year = time.gmtime(unix_s).tm_year
     if year >= RELEASE_YEAR:
         return None
     return (
-        f"this device's clock shows the year {year}: until it is set, timestamps are wrong and prices by the hour do "
+        f"this device's clock shows the year {year}: until it is set, timestamps are wrong and time-based prices do "
         "not apply"
     )
 

@@ -78,7 +78,7 @@ SETTING_SPECS: Final = (
     SettingSpec("network", "network", SettingType.YES_NO, "connect to other devices; off for a standalone stall"),
     SettingSpec("mdns", "mdns", SettingType.YES_NO, "find other devices on the local network"),
     SettingSpec("interface", "interface", SettingType.TEXT, "use only the network interface with this IPv4 address"),
-    SettingSpec("heartbeats", "heartbeats", SettingType.YES_NO, "log periodic signs of life for 'tapmesh night'"),
+    SettingSpec("heartbeats", "heartbeats", SettingType.YES_NO, "send heartbeats for 'tapmesh night'"),
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
     SettingSpec("metrics", "metrics", SettingType.ADDRESS, "address on which to serve health checks and metrics"),
     SettingSpec("device", "device_path", SettingType.TEXT, "NFC device path, in nfcpy format"),

@@ -15,6 +15,7 @@ TEST_EVENT: Final = "TEST EVENT: sales made here are not real"
 LINE_CHARS: Final = 80
 _NAME_CHARS: Final = 20
 _ZONE_CHARS: Final = 10
+_SOURCES_CHARS: Final = 30
 _BAR_CHARS: Final = 40
 _LOGS_SHOWN: Final = 5
 _TAPS_SHOWN: Final = 5
@@ -22,6 +23,14 @@ _BARS_SHOWN: Final = 5
 _NO_STOPPED_READERS: Final[StatusDocument] = {"named": [], "unfinished": 0}
 _NO_BARS: Final[StatusDocument] = {"bars": 0, "named": [], "run_twice": []}
 """Defaults for fields that an older running program does not report."""
+_RECORD_NAMES: Final = {
+    "issue": "first top-up",
+    "top_up": "top-up",
+    "reissue": "wristband replacement",
+    "drawer_deposit": "cash-in",
+    "drawer_withdrawal": "cash-out",
+}
+"""Operations and register records whose JSON name is not the term for people."""
 
 
 def format_status(status: StatusDocument) -> list[str]:
@@ -36,7 +45,7 @@ def _lines(status: StatusDocument) -> Iterator[str]:
     if "tapmesh_version" in status:  # a running 0.1.0 does not report it
         yield f"tapmesh {status['tapmesh_version']}"
     if "night" in status:
-        yield describe_night(status)
+        yield describe_night(status).capitalize()
     if "settlement" in status:
         yield from _settlement(status["settlement"], running=status["running"])
     # A stopped device with further roles may also hold sales of its own.
@@ -53,42 +62,44 @@ def describe_night(status: StatusDocument) -> str:
 
 def _settlement(settlement: StatusDocument, *, running: bool) -> Iterator[str]:
     if reason := settlement.get("standby"):
-        yield f"settlement service: running, but not active: {reason}"
+        yield f"Settlement service: on standby: {reason}"
         return
     if running:
-        yield f"settlement service: running, {_count(settlement['devices_connected'], 'device')} connected"
+        yield f"Settlement service: running, {format_count(settlement['devices_connected'], 'device')} connected"
     else:
-        yield "settlement service: NOT RUNNING; new sales stay on the devices until it runs"
+        yield "Settlement service: NOT RUNNING; new sales stay on the devices until it runs"
     if (ledger := settlement["ledger"]) is None:
-        yield "ledger: none here; the service creates one when it starts"
+        yield "Ledger: none yet; the service creates one when it starts"
         return
-    yield f"ledger: {_count(ledger['taps'], 'tap')} of {_count(ledger['cards'], 'wristband')}"
-    yield f"  {ledger['entries']:,} entries of {_count(ledger['logs'], 'log')}, {ledger['verified']:,} verified"
-    yield f"  epoch {ledger['epoch']}"
+    yield f"Ledger: {format_count(ledger['taps'], 'tap')} by {format_count(ledger['cards'], 'wristband')}"
+    yield f"  {ledger['entries']:,} entries in {format_count(ledger['logs'], 'log')}, {ledger['verified']:,} verified"
+    yield f"  ledger id (epoch): {ledger['epoch']}"
 
 
 def _mesh(status: StatusDocument) -> Iterator[str]:
     stored, size = status["held"], format_size(status["held"]["bytes"])
-    yield f"holds {stored['entries']:,} entries of {_count(stored['logs'], 'log')} ({size} on disk)"
+    yield f"Stored: {stored['entries']:,} entries in {format_count(stored['logs'], 'log')} ({size} on disk)"
     if status["running"]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
         if catch_up := status.get("catch_up"):
             yield _catch_up(catch_up)
-        if status["missing"]["logs"] or not catch_up:
+        if status["missing"]["logs"]:
             yield from _missing(status["missing"], status["coming"])
+        elif status["peers"] and all(peer["in_step"] for peer in status["peers"]) and not catch_up:
+            yield "Up to date"
     else:
-        yield "peers: unknown, because no process is using this device"
+        yield "Not running: showing the data on this device's disk"
     yield from _open_bars(status.get("open", _NO_BARS))
     for item in status.get("beyond_caps") or ():
-        yield f"BEYOND ITS CAPS: {truncate(item['device'], _NAME_CHARS)}; see 'tapmesh settlement show'"
+        yield f"CAP EXCEEDED: {truncate(item['device'], _NAME_CHARS)}; see 'tapmesh settlement show'"
     for item in status.get("carried", ()):
         age = format_duration(max(0, status["unix_ms"] - item["since_ms"]) / 1000)
-        authors = truncate(" and ".join(item["devices"]), 2 * _NAME_CHARS)
-        yield f"phone {item['phone'][:4]} carries what {authors} sold, for {age}"
+        authors = truncate(", ".join(item["devices"]), _SOURCES_CHARS)
+        yield f"Phone {item['phone'][:4]} picked up sales from {authors} {age} ago"
     for item in status.get("upstreams") or ():
         refused = f", {len(item['refused'])} refused" if item["refused"] else ""
         state = "" if item["reached"] else " NOT REACHED"
-        yield f"upstream{state}: {item['remaining']:,} to go{refused}, {item['upstream']}"
+        yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
     yield from _unfinished(status.get("stopped", _NO_STOPPED_READERS))
     yield from _money_at_risk(status["own"], running=status["running"])
     if "fiscal" in status:
@@ -109,18 +120,24 @@ def _wrapped(prefix: str, text: str) -> list[str]:
 def _peers(peers: Sequence[StatusDocument], upstreams: Sequence[StatusDocument]) -> Iterator[str]:
     if not peers:
         forwards = any(upstream["reached"] for upstream in upstreams)
-        yield f"peers: nobody is linked; what is sold now {'goes upstream' if forwards else 'is on this device only'}"
+        yield "No peers: new sales are uploaded directly" if forwards else "No connection: new sales are not synced"
         return
-    yield f"{'peer':<{_NAME_CHARS}} {'zone':<{_ZONE_CHARS}} {'linked':>8} {'they lack':>10} {'we lack':>9}  coming"
+    yield _peer_row("Peer", "Zone", "Connected", "To send", "To receive", "State")
     for peer in peers:
-        coming = peer["coming"]
-        planned = f"{coming['entries']:,} ({format_size(coming['bytes'])})" if coming["entries"] else "-"
-        yield (
-            f"{truncate(peer['name'], _NAME_CHARS):<{_NAME_CHARS}} "
-            f"{truncate(peer['zone'], _ZONE_CHARS):<{_ZONE_CHARS}} {format_duration(peer['linked_s']):>8} "
-            f"{peer['they_lack']['entries']:>10,} {peer['we_lack']['entries']:>9,}  "
-            f"{'in step' if peer['in_step'] else planned}"
+        syncing = f"{format_size(peer['coming']['bytes'])} left" if peer["coming"]["entries"] else "syncing"
+        yield _peer_row(
+            truncate(peer["name"], _NAME_CHARS),
+            truncate(peer["zone"], _ZONE_CHARS),
+            format_duration(peer["linked_s"]),
+            f"{peer['they_lack']['entries']:,}",
+            f"{peer['we_lack']['entries']:,}",
+            "in sync" if peer["in_step"] else syncing,
         )
+
+
+def _peer_row(*cells: str) -> str:
+    name, zone, connected, to_send, to_receive, state = cells
+    return f"{name:<{_NAME_CHARS}} {zone:<{_ZONE_CHARS}} {connected:>11} {to_send:>9} {to_receive:>11}  {state}"
 
 
 def _catch_up(catch_up: StatusDocument) -> str:
@@ -131,87 +148,89 @@ def _catch_up(catch_up: StatusDocument) -> str:
 
 
 def _missing(missing: StatusDocument, coming: StatusDocument) -> Iterator[str]:
-    if not missing["logs"]:
-        yield "nothing is known to exist that is not held here"
-        return
-    yield (
-        f"known to exist, not held: {missing['entries']:,} entries of {_count(missing['logs'], 'log')}; "
-        f"on the way: {coming['entries']:,} ({format_size(coming['bytes'])})"
-    )
+    incoming = f"; receiving {coming['entries']:,} ({format_size(coming['bytes'])})" if coming["entries"] else ""
+    yield f"Missing entries: {missing['entries']:,} in {format_count(missing['logs'], 'log')}{incoming}"
     for log in missing["named"][:_LOGS_SHOWN]:
-        authors = truncate(log["device"], _NAME_CHARS) if log["device"] else f"log {log['log'][:12]}"
-        yield f"  {log['entries']:,} of {authors}, from {' or '.join(log['from']) or 'nobody who is linked now'}"
+        author = truncate(log["device"], _NAME_CHARS) if log["device"] else "a new log"
+        source = f"via {' or '.join(log['from'])}" if log["from"] else "not on any connected peer"
+        yield f"  {log['entries']:,} from {author}, {source}"
     if missing["logs"] > _LOGS_SHOWN:
-        yield f"  and {_count(missing['logs'] - _LOGS_SHOWN, 'log')} more"
+        yield f"  and {format_count(missing['logs'] - _LOGS_SHOWN, 'more log')}"
 
 
 def _open_bars(bars: StatusDocument) -> Iterator[str]:
     for name in bars["run_twice"]:
-        yield f"TWO MACHINES RUN AS {truncate(name, _NAME_CHARS)}: stop the copy, and keep both directories"
+        yield f"TWO MACHINES RUN AS {truncate(name, _NAME_CHARS)}: stop the copy; keep both directories"
     for name in bars.get("older", ()):
-        yield f"AN OLDER VERSION RUNS AT {truncate(name, _NAME_CHARS)}: its rules differ; update it"
+        yield f"OLDER VERSION ON {truncate(name, _NAME_CHARS)}: update it, as its accounting rules differ"
     unlinked = [bar for bar in bars["named"] if not bar["linked"]]
     if unlinked:
-        yield "bars without a connection or a clean stop; their newest sales may not be synced:"
+        yield "Bars not connected to this device (their latest sales may not be synced):"
     for bar in unlinked[:_BARS_SHOWN]:
-        heard = "never heard of" if bar["silent_s"] is None else f"last heard of {format_duration(bar['silent_s'])} ago"
+        heard = "no contact yet" if bar["silent_s"] is None else f"last update {format_duration(bar['silent_s'])} ago"
         state = {True: ": running", False: ": SILENT", None: ""}[bar.get("active")]  # Older programs do not report it.
         yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}{state}"
     if len(unlinked) > _BARS_SHOWN:
-        yield f"  and {len(unlinked) - _BARS_SHOWN:,} more, heard of later"
+        yield f"  and {len(unlinked) - _BARS_SHOWN:,} more"
 
 
 def _unfinished(stopped: StatusDocument) -> Iterator[str]:
     for tap in stopped["named"][:_TAPS_SHOWN]:
-        label = f"{tap['operation'].replace('_', '-')} of {tap['amount'] or tap['amount_minor']}"
-        yield f"unfinished at {truncate(tap['device'], _NAME_CHARS)}: {label}, wristband {tap['wristband']}"
+        label = f"{_record_name(tap['operation'])} of {tap['amount'] or tap['amount_minor']}"
+        device = truncate(tap["device"], _NAME_CHARS)
+        yield from _wrapped(f"Unfinished at {device}: ", f"{label}, wristband {tap['wristband']}")
     if stopped["unfinished"]:
         more = stopped["unfinished"] - _TAPS_SHOWN
         others = f"and {more:,} more; " if more > 0 else ""
-        yield f"  {others}to finish a tap, present the wristband to its reader"
+        yield f"  {others}to finish one, start that reader and tap the wristband again"
 
 
 def _money_at_risk(own: StatusDocument, *, running: bool) -> Iterator[str]:
-    at_risk = own["here_only"]
-    records = [(total["operation"].replace("_", "-"), total) for total in at_risk["sums"]]
-    records += [(total["type"].replace("_", " "), total) for total in at_risk.get("register", ())]
-    if not records:
-        yield "on this device only: no money"
+    """A stopped device does not know what its peers have, only what the ledger has acknowledged."""
+    at_risk, state = own["here_only"], "synced" if running else "settled"
+    records = [(total["operation"], total) for total in at_risk["sums"]]
+    records += [(total["type"], total) for total in at_risk.get("register", ())]
     for name, total in records:
         amount = total["amount"] or f"{total['amount_minor']:,} minor units"
-        label = name + ("" if total["count"] == 1 else "s")
-        yield f"on this device only: {total['count']:,} {label}, {amount}"
+        yield f"Not {state}: {format_count(total['count'], _record_name(name))}, {amount}"
     if records:
-        yield f"  the oldest {format_duration(at_risk['oldest_s'])} ago; keep this device safe until it has synced"
+        age = format_duration(at_risk["oldest_s"])
+        yield f"  The oldest is from {age} ago. Keep this device safe until it syncs."
         if not running:
-            yield "  (start its program: replicas are counted only after peers confirm them)"
+            yield "  Start it to see whether other devices have a backup."
+    else:
+        yield f"No un{state} payments on this device"
     yield from _replicas(own["logs"])
+
+
+def _record_name(name: str) -> str:
+    return _RECORD_NAMES.get(name, name.replace("_", " "))
 
 
 def _fiscal(fiscal: StatusDocument) -> str:
     if fiscal["urgency"] == "stop":
-        return "TAX OFFICE: NO NEW ORDER IS TAKEN HERE; the register says what to do"
+        return "Tax reporting: OVERDUE, SALES STOPPED; follow the message on the register"
     if fiscal["state"] == "stopped":
-        return "TAX OFFICE: NOTHING MORE IS SENT; tell the office, which has to act"
+        return "Tax reporting: STOPPED; tell the office now"
     if fiscal["unsent_s"] is None:
-        return "tax office: it has every sale of this register"
+        return "Tax reporting: up to date"
     behind = f"{fiscal['unsent_s'] // 3600} h behind"
     if fiscal["urgency"] == "none":
-        return f"tax office: {behind}"
+        return f"Tax reporting: {behind}"
     until = datetime.fromtimestamp(fiscal["until_ms"] / 1000, UTC).astimezone().strftime("%H:%M")
-    return f"TAX OFFICE: {behind}; bring a network or a courier here by {until}"
+    return f"Tax reporting: {behind}; RECONNECT OR SEND A COURIER BY {until}"
 
 
 def _replicas(logs: Sequence[StatusDocument]) -> Iterator[str]:
     money = [log for log in logs if log["lane"] == "MONEY" and log["head_seq"] >= 0]
     holders = list(dict.fromkeys(name for log in money for name in log["holders"]))
     if holders:
-        under_replicated = sum(log["head_seq"] > max(log["kept_by_two"], log["receipt_seq"]) for log in money)
-        more = "" if under_replicated == 0 else f"; not yet on a second one: {_count(under_replicated, 'log')}"
-        yield f"copies on disk at {' and '.join(truncate(name, _NAME_CHARS) for name in holders[:2])}{more}"
+        is_under_replicated = any(log["head_seq"] > max(log["kept_by_two"], log["receipt_seq"]) for log in money)
+        more = "; second backup pending" if is_under_replicated else ""
+        yield f"Backed up on {' and '.join(truncate(name, _NAME_CHARS) for name in holders[:2])}{more}"
     settled = sum(log["receipt_seq"] + 1 for log in money)
     if settled:
-        yield f"settled: {settled:,} of {sum(log['head_seq'] + 1 for log in money):,} own money entries have a receipt"
+        yield f"Settled: {settled:,} of this device's {sum(log['head_seq'] + 1 for log in money):,} payment log entries"
 
 
 def truncate(text: str, chars: int) -> str:
@@ -233,16 +252,19 @@ def format_size(count: int) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Format a duration as `[Nd ]HH:MM:SS`.
+    """Format a duration in its one or two largest units.
 
-    >>> format_duration(3725)
-    '01:02:05'
+    >>> [format_duration(seconds) for seconds in (12, 300, 3725, 97_200)]
+    ['12 s', '5 min', '1 h 2 min', '1 day 3 h']
     """
-    whole = int(seconds)
-    days, rest = divmod(whole, 86_400)
-    clock = f"{rest // 3600:02}:{rest // 60 % 60:02}:{rest % 60:02}"
-    return f"{days}d {clock}" if days else clock
+    minutes = int(seconds) // 60
+    days, hours = divmod(minutes // 60, 24)
+    if days:
+        return f"{format_count(days, 'day')} {hours} h"
+    if hours:
+        return f"{hours} h {minutes % 60} min"
+    return f"{minutes} min" if minutes else f"{int(seconds)} s"
 
 
-def _count(count: int, label: str) -> str:
-    return f"{count:,} {label}" if count == 1 else f"{count:,} {label}s"
+def format_count(count: int, noun: str) -> str:
+    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"

@@ -152,7 +152,7 @@ def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _Verifi
     bad = chain.first_bad_signature(batch, genesis.certificate.log_key)
     if bad is not None:
         raise BadSignature(
-            f"the bootstrap bundle's entry at seq {bad} has a bad signature: ask the authority for a new file"
+            f"the bootstrap bundle's entry at seq {bad} has a bad signature: ask the office for a new file"
         )
     return _VerifiedLog(genesis, batch)
 

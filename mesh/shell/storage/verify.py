@@ -41,7 +41,7 @@ _LinkedEntry: TypeAlias = tuple[Entry, bool]
 
 class Blame(Enum):
     FILE = "the file was damaged or changed"
-    AUTHOR = "the device that signed it"
+    AUTHOR = "the device signed invalid data"
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,7 +61,7 @@ def test_released_file_is_told_every_field_to_add():
 @pytest.mark.parametrize(
     ("before", "after", "message"),
     [
-        ('"123 456 782"', '"12345678"', "has 9 digits"),
+        ('"123 456 782"', '"12345678"', "expected 9 digits"),
         ('"123 456 782"', '"123456789"', "not a valid SIREN"),
         ("00010", "00011", "not a valid SIRET"),
         ("123 456 782 00010", "356 000 000 00048", "must begin with the company's siren"),

@@ -95,11 +95,11 @@ def test_proof_from_another_domain_is_refused():
         ([1, "Bar A", LINK[:31], LOG], "32 bytes"),
         ([1, "Bar A", LINK, LOG + b"\x00"], "32 bytes"),
         ([1, "Bar A", LINK, LINK], "same key"),
-        ([1, b"Bar A", LINK, LOG], "a request must be"),
-        (["1", "Bar A", LINK, LOG], "a request must be"),
-        ([1, "Bar A", None, LOG], "a request must be"),
-        ([1, "Bar A", LINK], "a request must be"),
-        ([1, "Bar A", LINK, LOG, 0], "a request must be"),
+        ([1, b"Bar A", LINK, LOG], "not an enrolment request"),
+        (["1", "Bar A", LINK, LOG], "not an enrolment request"),
+        ([1, "Bar A", None, LOG], "not an enrolment request"),
+        ([1, "Bar A", LINK], "not an enrolment request"),
+        ([1, "Bar A", LINK, LOG, 0], "not an enrolment request"),
     ],
 )
 def test_malformed_request_is_refused(fields, expected):
@@ -170,11 +170,11 @@ def test_bootstrap_batches_must_be_byte_strings(starter):
         ([2, VENUE.root.der, BAR.certificate.der, []], "version 2"),
         ([0, VENUE.root.der, BAR.certificate.der, []], "version 0"),
         ([True, VENUE.root.der, BAR.certificate.der, []], "version"),
-        ([1, VENUE.root.der, BAR.certificate.der], "a response must be"),
-        ([1, VENUE.root.der, BAR.certificate.der, [], 0], "a response must be"),
-        ([1, VENUE.root.der, BAR.certificate.der, None], "a response must be"),
-        ([1, None, BAR.certificate.der, []], "a response must be"),
-        ([1, VENUE.root.der, "der", []], "a response must be"),
+        ([1, VENUE.root.der, BAR.certificate.der], "not an enrolment response"),
+        ([1, VENUE.root.der, BAR.certificate.der, [], 0], "not an enrolment response"),
+        ([1, VENUE.root.der, BAR.certificate.der, None], "not an enrolment response"),
+        ([1, None, BAR.certificate.der, []], "not an enrolment response"),
+        ([1, VENUE.root.der, "der", []], "not an enrolment response"),
     ],
 )
 def test_response_with_a_wrong_shape_is_refused(fields, expected):
@@ -202,7 +202,7 @@ def test_bootstrap_bundle_round_trips():
 
 @pytest.mark.parametrize("fields", [[2, []], [0, []], [True, []], [1], [1, None], [1, [], 0], ["1", []], []])
 def test_bootstrap_bundle_with_a_wrong_shape_is_refused(fields):
-    with pytest.raises(enrolment.BadEnrolmentResponse, match="a starter file must be"):
+    with pytest.raises(enrolment.BadEnrolmentResponse, match="not a bootstrap bundle"):
         enrolment.parse_bootstrap_bundle(encode(fields))
 
 

@@ -257,9 +257,7 @@ def test_joined_comes_before_withdrawn_and_withdrawn_before_past():
 
 
 def test_unknown_and_expired_codes_get_advice():
-    assert join.code_refusal(None, [], 0.0) == (
-        "this code is not on any sheet, or a newer one replaced it. Print a new code"
-    )
+    assert join.code_refusal(None, [], 0.0) == ("this code is unknown, or a newer one replaced it. Print a new code")
     assert join.code_refusal(join.JoinSheetLine(BAR, DIGEST, 1), [], 2.0) == (
         "the code for 'Bar A' has expired. Print a new code"
     )

@@ -158,12 +158,12 @@ def test_certificate_without_a_venue_id_is_refused(names):
     ],
 )
 def test_malformed_welcome_certificate_is_refused(der):
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of 'tapmesh venue welcome'"):
         join_code.welcome_venue(der)
 
 
 def test_welcome_certificate_size_limit():
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not an office's welcome"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of 'tapmesh venue welcome'"):
         join_code.welcome_venue(b"\x30" * CERTIFICATE_BYTES_MAX)
     with pytest.raises(join_code.BadWelcomeCertificate, match=f"{CERTIFICATE_BYTES_MAX + 1} bytes"):
         join_code.welcome_venue(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))

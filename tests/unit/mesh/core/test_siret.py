@@ -35,12 +35,12 @@ def test_every_mistyped_digit_is_detected(parse, number):
 @pytest.mark.parametrize(
     ("parse", "typed", "message"),
     [
-        (parse_siren, "12345678200010", "has 9 digits"),
-        (parse_siren, "١٢٣٤٥٦٧٨٢", "has 9 digits"),
-        (parse_siret, "", "has 14 digits"),
+        (parse_siren, "12345678200010", "expected 9 digits"),
+        (parse_siren, "١٢٣٤٥٦٧٨٢", "expected 9 digits"),
+        (parse_siret, "", "expected 14 digits"),
         (parse_siret, "35600000049838", "check digit"),
         (parse_siret, "12345678200020", "check digit"),  # Only La Poste may use the digit sum.
-        (parse_vat_number, "DE123456782", "is FR"),
+        (parse_vat_number, "DE123456782", "expected FR"),
     ],
 )
 def test_invalid_number_is_rejected(parse, typed, message):

@@ -94,4 +94,4 @@ async def test_doctor_skips_the_network_checks_for_a_stall(tmp_path, monkeypatch
     for name in ("own_addresses", "survey_network"):
         monkeypatch.setattr(network, name, fail)
     (check,) = network.check_network(ExaminedDevice(tmp_path / "stall", None, 0.0))
-    assert check.severity is Severity.GOOD and "without one" in check.found
+    assert check.severity is Severity.GOOD and "switched off" in check.found

@@ -79,17 +79,17 @@ async def last_line(device: Device) -> str:
 @pytest.mark.parametrize(
     ("hours", "status", "at_sale", "closed"),
     [
-        (0, "tax office: 0 h behind", False, False),
-        (17.9, "tax office: 17 h behind", False, False),
-        (18, "TAX OFFICE: 18 h behind; bring a network or a courier here by ", False, False),
-        (22, "TAX OFFICE: 22 h behind; bring a network or a courier here by ", True, False),
-        (24, "TAX OFFICE: NO NEW ORDER IS TAKEN HERE", False, True),
+        (0, "Tax reporting: 0 h behind", False, False),
+        (17.9, "Tax reporting: 17 h behind", False, False),
+        (18, "Tax reporting: 18 h behind; RECONNECT OR SEND A COURIER BY ", False, False),
+        (22, "Tax reporting: 22 h behind; RECONNECT OR SEND A COURIER BY ", True, False),
+        (24, "Tax reporting: OVERDUE, SALES STOPPED", False, True),
     ],
 )
 async def test_warnings_escalate_with_age(tmp_path, hours, status, *, at_sale: bool, closed: bool):
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
-        assert await last_line(device) == "tax office: it has every sale of this register"
+        assert await last_line(device) == "Tax reporting: up to date"
         bar.receipt += 1
         assert fiscal.obstacle() is None
         bar.later(hours)
@@ -108,7 +108,7 @@ async def test_stopped_submission_warns_but_does_not_block_sales(tmp_path):
         await bar.acknowledge(device, bar.receipt, FiscalState.STOPPED)
         warning = fiscal.warning_at_sale()
         assert warning is not None and warning.text.startswith("Tell the office now") and fiscal.obstacle() is None
-        assert "NOTHING MORE IS SENT" in await last_line(device)
+        assert "Tax reporting: STOPPED" in await last_line(device)
         assert list(fiscal.faults()) == [Fault("fiscal_stopped")]
 
 

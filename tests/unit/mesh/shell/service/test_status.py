@@ -326,8 +326,8 @@ def test_unfinished_taps_are_reported_with_advice():
     }
     lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [item] * 7}})
     unfinished = [line for line in lines if "wristband" in line]
-    assert unfinished[0] == "unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
-    assert unfinished[5:] == ["  and 2 more; to finish a tap, present the wristband to its reader"]
+    assert unfinished[0] == "Unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
+    assert unfinished[5:] == ["  and 2 more; to finish one, start that reader and tap the wristband again"]
 
 
 def test_unclosed_bars_are_listed_with_their_last_contact():
@@ -335,33 +335,40 @@ def test_unclosed_bars_are_listed_with_their_last_contact():
     named = [{"device": f"Bar {at}", "linked": False, "silent_s": age} for at, age in enumerate(ages)]
     named.append({"device": "Bar next door", "linked": True, "silent_s": 1})
     lines = format_status({**NIGHT, "open": {"bars": 7, "named": named, "run_twice": ["Bar 5"]}})
-    at = lines.index("TWO MACHINES RUN AS Bar 5: stop the copy, and keep both directories")
+    at = lines.index("TWO MACHINES RUN AS Bar 5: stop the copy; keep both directories")
     assert lines[at + 1 : at + 8] == [
-        "bars without a connection or a clean stop; their newest sales may not be synced:",
-        "  Bar 0, never heard of",
-        "  Bar 1, last heard of 01:02:05 ago",
-        "  Bar 2, last heard of 00:01:01 ago",
-        "  Bar 3, last heard of 00:01:00 ago",
-        "  Bar 4, last heard of 00:00:59 ago",
-        "  and 1 more, heard of later",
+        "Bars not connected to this device (their latest sales may not be synced):",
+        "  Bar 0, no contact yet",
+        "  Bar 1, last update 1 h 2 min ago",
+        "  Bar 2, last update 1 min ago",
+        "  Bar 3, last update 1 min ago",
+        "  Bar 4, last update 59 s ago",
+        "  and 1 more",
     ]
 
 
 def test_text_fits_a_terminal():
     assert format_status(NIGHT) == [
         "Bar A (reader), zone north",
-        "holds 12,340 entries of 31 logs (3.1 MB on disk)",
-        "peer                 zone         linked  they lack   we lack  coming",
-        "The bar behind the … north      01:02:05         17 1,204,000  1,204,000 (312.0…",
-        "Courier              south      00:00:04          0         0  in step",
-        "known to exist, not held: 1,204,000 entries of 1 log; on the way: 1,204,000 (31…",
-        "  1,204,000 of log abababababab, from The bar behind",
-        "on this device only: 3 sales, EUR 19.50",
-        "  the oldest 00:00:12 ago; keep this device safe until it has synced",
-        "copies on disk at Courier; not yet on a second one: 1 log",
-        "settled: 6 of 10 own money entries have a receipt",
+        "Stored: 12,340 entries in 31 logs (3.1 MB on disk)",
+        "Peer                 Zone         Connected   To send  To receive  State",
+        "The bar behind the … north        1 h 2 min        17   1,204,000  312.0 MB left",
+        "Courier              south              4 s         0           0  in sync",
+        "Missing entries: 1,204,000 in 1 log; receiving 1,204,000 (312.0 MB)",
+        "  1,204,000 from a new log, via The bar behind",
+        "Not synced: 3 sales, EUR 19.50",
+        "  The oldest is from 12 s ago. Keep this device safe until it syncs.",
+        "Backed up on Courier; second backup pending",
+        "Settled: 6 of this device's 10 payment log entries",
     ]
     assert max(map(len, format_status(NIGHT))) <= LINE_CHARS
+
+
+def test_device_without_peers_is_not_called_up_to_date():
+    nothing_missing = {**NIGHT, "missing": {"logs": 0, "entries": 0, "named": []}}
+    assert "Up to date" in format_status({**nothing_missing, "peers": NIGHT["peers"][1:]})
+    alone = format_status({**nothing_missing, "peers": []})
+    assert "Up to date" not in alone and "No connection: new sales are not synced" in alone
 
 
 # -- The command ---------------------------------------------------------------------------------------------------
@@ -385,8 +392,8 @@ def test_stopped_device_is_read_from_its_files(tmp_path):
     before = sorted((path.name, path.read_bytes()) for path in directory.glob("*.db"))
     code, text = run_status(directory)
     assert code == EXIT_NOT_RUNNING
-    assert "peers: unknown, because no process is using" in text
-    assert "on this device only: 1 sale, 650 minor units" in text
+    assert "Not running" in text
+    assert "Not settled: 1 first top-up, 5,000 minor units Not settled: 1 sale, 650 minor units" in text
     code, text = run_status("--dir", directory, "--json")
     assert (code, json.loads(text)["running"]) == (EXIT_NOT_RUNNING, False)
     assert sorted((path.name, path.read_bytes()) for path in directory.glob("*.db")) == before
